@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from cryptography import x509
-from support.harness.mounted import Clock, Mounted, a_mount
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
@@ -46,7 +47,7 @@ READ_MS_MAX = 20.0
 
 async def mount_ca(folder: Path) -> Mounted:
     """Mount a PKI engine with a root CA in a new store."""
-    clock = Clock(time.time())
+    clock = FakeClock(time.time())
     store = open_store(folder, clock=clock)
     await store.start()
     key = random_bytes(32)

@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from support.harness.clocks import wait_until
+from support.harness.polling import wait_until
 from support.servers.server import Server, running_dev
 
 from benchmarks import results

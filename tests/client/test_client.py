@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 
 import pytest
 from support.fakes.scripted_http import DISCONNECT, fail, hang, read_request, respond
-from support.harness.clocks import InstantClock, ManualClock, wait_until
+from support.harness.clocks import InstantClock, ManualClock
+from support.harness.polling import wait_until
 from support.servers.loopback import HOST, LoopbackServer
 from support.suites.client_suite import ClientSuite
 

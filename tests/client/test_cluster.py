@@ -6,8 +6,8 @@ import resource
 
 import pytest
 import trustme
-from support.harness.clocks import wait_until
 from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.polling import wait_until
 from support.servers.server import Server
 from support.suites.client_suite import ClientSuite
 

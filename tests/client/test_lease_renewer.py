@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.fakes.scripted_http import fail, respond
-from support.harness.clocks import wait_until
+from support.harness.polling import wait_until
 
 from strongroom_client import approle
 from strongroom_client.lease_renewer import LeaseRenewer, ReplaceReason

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from support.fakes.scripted_http import DISCONNECT, fail, hang, respond
-from support.harness.clocks import wait_until
+from support.harness.polling import wait_until
 
 from strongroom_client import RequestRejected, approle
 from strongroom_client.token_renewer import TokenRenewer

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
+from support.harness.clocks import FakeClock
 
 from strongroom_cluster import group_commit
 from strongroom_cluster.command import decode_write
@@ -34,15 +35,6 @@ class SlowLog:
         return acknowledged
 
 
-class Clock:
-    """A clock that the test advances."""
-
-    now = 1.0
-
-    def __call__(self) -> float:
-        return self.now
-
-
 def decode_keys(command: bytes) -> list[bytes]:
     return decode_write(command)[::2]
 
@@ -55,7 +47,7 @@ async def run_pending_callbacks() -> None:
 async def test_forwarded_write_is_tagged_and_rejected_after_the_term_ends() -> None:
     """The forwarding node looks for the tag in the log, and may have resent the request to the new leader."""
     log, has_ended = SlowLog(), False
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     token = CURRENT_WRITES.set(RequestWrites(request="r", is_over=lambda: has_ended))
     try:
         commit.admit()
@@ -71,7 +63,7 @@ async def test_forwarded_write_is_tagged_and_rejected_after_the_term_ends() -> N
 
 async def test_queued_writes_are_batched_in_order() -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     first = commit.submit([(b"1", b"v")])
     await run_pending_callbacks()
     others = [commit.submit([(b"%d" % n, b"v"), (b"%d-" % n, None)]) for n in range(2, 5)]
@@ -108,13 +100,13 @@ class FakeTimers:
                 timer._run()
 
 
-async def complete_proposal(log: SlowLog, clock: Clock, seconds: float) -> None:
+async def complete_proposal(log: SlowLog, clock: FakeClock, seconds: float) -> None:
     clock.now += seconds
     log.proposals.pop()[1].set_result(1)
     await run_pending_callbacks()
 
 
-async def commit_batch_of_eight(log: SlowLog, commit: GroupCommit, clock: Clock, seconds: float = 0.003) -> None:
+async def commit_batch_of_eight(log: SlowLog, commit: GroupCommit, clock: FakeClock, seconds: float = 0.003) -> None:
     """Commit a batch of eight writes, so that the next batch is expected to have eight too."""
     for number in range(8):
         commit.submit([(b"%d" % number, b"v")])
@@ -123,7 +115,7 @@ async def commit_batch_of_eight(log: SlowLog, commit: GroupCommit, clock: Clock,
 
 
 async def test_staggered_writes_are_gathered_up_to_the_previous_batch_size(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
+    log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     await commit_batch_of_eight(log, commit, clock)
     for number in range(8):
@@ -140,7 +132,7 @@ async def test_staggered_writes_are_gathered_up_to_the_previous_batch_size(monke
 @pytest.mark.parametrize(("seconds", "delay"), [(0.003, 0.006), (0.08, group_commit.GATHER_SECONDS_MAX)])
 async def test_gathering_delay_is_bounded(monkeypatch: pytest.MonkeyPatch, seconds: float, delay: float) -> None:
     """The delay is a multiple of the last commit latency, capped at a few milliseconds in case of one slow sync."""
-    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
+    log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     await commit_batch_of_eight(log, commit, clock, seconds)
     commit.submit([(b"alone", b"v")])
@@ -153,7 +145,7 @@ async def test_gathering_delay_is_bounded(monkeypatch: pytest.MonkeyPatch, secon
 
 
 async def test_single_writer_is_never_delayed(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
+    log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     for _ in range(3):
         commit.submit([(b"alone", b"v")])
@@ -167,7 +159,7 @@ async def test_queued_write_is_rejected_when_the_term_ends(
     monkeypatch: pytest.MonkeyPatch, is_behind_another: bool
 ) -> None:
     """The write was computed without the writes of any leader between the two terms."""
-    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
+    log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     if is_behind_another:
         in_flight = commit.submit([(b"under way", b"v")])
@@ -191,7 +183,7 @@ async def test_queued_write_is_rejected_when_the_term_ends(
 
 
 async def test_drain_completes_after_queued_writes_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, clock = SlowLog(), Clock()
+    log, clock = SlowLog(), FakeClock(1.0)
     FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     await commit_batch_of_eight(log, commit, clock)
@@ -205,7 +197,7 @@ async def test_drain_completes_after_queued_writes_are_rejected(monkeypatch: pyt
 
 async def test_batches_are_bounded() -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     for number in range(300):
         commit.submit([(b"k%d" % number, b"v")])
     for _ in range(3):
@@ -226,7 +218,7 @@ async def test_batches_are_bounded() -> None:
 async def test_rejected_proposal_also_fails_the_queued_writes(is_active: bool) -> None:
     """Later transactions may have read the rejected writes."""
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     first = commit.submit([(b"1", b"v")])
     await run_pending_callbacks()
     second = commit.submit([(b"2", b"v")])
@@ -246,7 +238,7 @@ async def test_rejected_proposal_also_fails_the_queued_writes(is_active: bool) -
 
 async def test_unknown_outcome_is_reported_and_fails_the_log() -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     first = commit.submit([(b"1", b"v")])
     await run_pending_callbacks()
     second = commit.submit([(b"2", b"v")])
@@ -265,7 +257,7 @@ async def test_unknown_outcome_is_reported_and_fails_the_log() -> None:
 
 async def test_admission_rejects_a_standby_and_a_full_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     commit.admit()
     log.is_active = False
     with pytest.raises(NotActive):
@@ -290,7 +282,7 @@ async def test_admission_rejects_a_standby_and_a_full_queue(monkeypatch: pytest.
 
 async def test_full_log_rejects_new_and_queued_writes() -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     outstanding = commit.submit([(b"1", b"v")])
     await run_pending_callbacks()
     waiting = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
@@ -315,7 +307,7 @@ async def test_full_log_rejects_new_and_queued_writes() -> None:
 
 async def test_queued_writes_are_rejected_when_the_store_is_replaced() -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     sent = commit.submit([(b"1", b"v")])
     await run_pending_callbacks()
     queued = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
@@ -337,7 +329,7 @@ async def test_queued_writes_are_rejected_when_the_store_is_replaced() -> None:
 
 async def test_request_from_before_a_restore_opens_no_transaction() -> None:
     log = SlowLog()
-    commit = GroupCommit(log, Clock())
+    commit = GroupCommit(log, FakeClock(1.0))
     token = CURRENT_WRITES.set(RequestWrites(era=0))
     try:
         commit.admit()

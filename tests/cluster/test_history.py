@@ -1,11 +1,11 @@
 """Every storage serves its committed commands from an index, from memory and from its log."""
 
-import asyncio
 from contextlib import asynccontextmanager
 from uuid import uuid4
 
 import pytest
 from support.harness.clusters.database_cluster import build_storage_settings
+from support.harness.polling import wait_until
 from support.servers.server import free_port
 
 from strongroom_cluster import history as history_module
@@ -18,12 +18,6 @@ from strongroom_cluster.store import open_store
 from strongroom_node.storages.registry import find_storage
 
 DURABLE = ["file", *(pytest.param(kind, marks=pytest.mark.integration) for kind in ("raft", "postgres", "mariadb"))]
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 @pytest.fixture
@@ -48,7 +42,7 @@ def running_store(request, tmp_path):
             await store.start()
             if url:
                 store.log.start_campaigning()
-            await until(lambda: store.log.is_active)
+            await wait_until(lambda: store.log.is_active)
             store.history.retain(1 << 30)
             yield store
         finally:

@@ -3,12 +3,12 @@
 import asyncio
 import json
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 from support.harness.faults.tiny_disk import tiny_disks
+from support.harness.polling import wait_until
 
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.store import LocalStore, open_store
@@ -50,12 +50,6 @@ def reboot(path: Path) -> None:
     """Make the state marker look as if the machine had rebooted."""
     state = json.loads((path / "state").read_text())
     (path / "state").write_text(json.dumps({**state, "boot": "an earlier boot"}))
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.001)
 
 
 @pytest.mark.parametrize("is_durable", [False, True])
@@ -126,7 +120,7 @@ async def test_after_power_loss_the_live_store_is_rebuilt(tmp_path: Path) -> Non
     for number in range(40):
         await put(store, (f"{number}", bytes(500)))
     store._files.checkpointer.start_checkpoint()
-    await until(lambda: store._files.checkpointer._running is None)
+    await wait_until(lambda: store._files.checkpointer._running is None)
     assert list_checkpoints(tmp_path / "a")
     await put(store, ("after", b"checkpoint"))
     expected = read_records(store)
@@ -179,8 +173,8 @@ async def test_checkpoints_truncate_the_journal(tmp_path: Path) -> None:
     for number in range(80):
         await put(store, ("same", bytes(1 << 20)), (f"{number}", b"v"))
     files = store._files
-    await until(lambda: files.checkpointer._running is None)
-    await until(lambda: len(list(path.iterdir())) == len(files.journal._segments))
+    await wait_until(lambda: files.checkpointer._running is None)
+    await wait_until(lambda: len(list(path.iterdir())) == len(files.journal._segments))
     assert not (path / f"{1:020d}.log").exists()
     assert sum(file.stat().st_size for file in path.iterdir()) < 64 << 20
     assert len(list_checkpoints(tmp_path)) == 1

@@ -16,7 +16,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.engines.pki import ENGINE
 from strongroom_node.sdk.crypto.certificates import encode_der
@@ -85,7 +86,7 @@ def random_names(source: random.Random) -> dict[str, object]:
 
 async def make(folder: Path) -> None:
     """Issue and revoke certificates, and write all results in DER."""
-    source, clock = random.Random(17), Clock(int(time.time()))
+    source, clock = random.Random(17), FakeClock(int(time.time()))
     store = await open_memory(clock)
     pki = Mounted(store, ENGINE, a_mount("pki"), clock)
     await pki.request("update", "root/generate/internal", {"common_name": "R", "key_type": "ec", "ttl": "700h"})

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.harness.clocks import wait_until
+from support.harness.polling import wait_until
 from support.harness.raft_node import Body, RaftNode, running_raft_node
 from support.samples.stored import has_all
 from support.suites.interfaces import list_local_interfaces, list_routes, parse_interfaces

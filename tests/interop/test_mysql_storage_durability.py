@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.mariadb import running_mariadb
 from support.servers.databases.mysql import running_mysql
@@ -44,13 +45,15 @@ async def test_no_node_applies_an_entry_that_is_visible_but_not_durable(tmp_path
             monkeypatch.setattr("strongroom_cluster.mysql.session.RENEW_INTERVAL_SECONDS", 3600)
             hold.touch()
             writing = leader.log.propose(write("k", b"v"))
-            await until(lambda: server.sql(nodes.translate_for_mysql("SELECT max(index) FROM {log}"))[0][0] > before)
+            await wait_until(
+                lambda: server.sql(nodes.translate_for_mysql("SELECT max(index) FROM {log}"))[0][0] > before
+            )
             with pytest.raises(ProposalRejected):
                 await standby.log.read_index()
             assert [store.backend.get(b"k") for store in (leader, standby)] == [None, None]
             hold.unlink()
             await asyncio.gather(writing, return_exceptions=True)
-            await until(lambda: standby.backend.get(b"k") is not None)
+            await wait_until(lambda: standby.backend.get(b"k") is not None)
         finally:
             hold.unlink(missing_ok=True)
             await nodes.close()
@@ -92,7 +95,9 @@ async def test_a_semisynchronous_primary_without_its_replica_serves_nothing(tmp_
             standby = await nodes.start("b", campaigns=False)
             index = await leader.log.propose(write("k", b"acknowledged"))
             assert await standby.log.read_index() >= index
-            await until(lambda: replica.sql(nodes.translate_for_mysql("SELECT max(index) FROM {log}")) == [(index,)])
+            await wait_until(
+                lambda: replica.sql(nodes.translate_for_mysql("SELECT max(index) FROM {log}")) == [(index,)]
+            )
             replica.sql("STOP REPLICA")  # as before its promotion
             lost = leader.log.propose(write("k", b"lost"))
             results = await asyncio.gather(leader.log.read_index(), standby.log.read_index(), return_exceptions=True)
@@ -137,7 +142,7 @@ async def test_galera_is_rejected(tmp_path):
         "--binlog-format=ROW",
     )
     with running_mariadb(*options) as server:
-        await until(lambda: server.sql("SHOW STATUS LIKE 'wsrep_ready'")[0][1] == "ON")
+        await wait_until(lambda: server.sql("SHOW STATUS LIKE 'wsrep_ready'")[0][1] == "ON")
         with pytest.raises(StorageError, match="wsrep_on = ON"):
             await DatabaseHarness(tmp_path, server.url).start("a")
 

@@ -13,7 +13,8 @@ from random import Random
 import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID, NameOID
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 from support.samples.csrs import build_csr
 from support.samples.lax_der import CA_VARIANTS, CSR_VARIANTS, build_ca, build_lax_csr
 from support.samples.pki import create_issuer, set_up_mount
@@ -181,7 +182,7 @@ class Pair:
 
     async def write(self, path, fields):
         """Return the data or error of both, and the seconds by which their clocks may have differed."""
-        started = self.ours.clock.seconds = time.time()
+        started = self.ours.clock.now = time.time()
         theirs = self.vault.write(f"{self.mount}/{path}", fields)
         elapsed = time.time() - started
         try:
@@ -192,7 +193,7 @@ class Pair:
 
 @pytest.fixture
 async def pair(vault):
-    mount, clock = f"pki-{time.monotonic_ns()}", Clock(time.time())
+    mount, clock = f"pki-{time.monotonic_ns()}", FakeClock(time.time())
     assert vault.write(f"sys/mounts/{mount}", {"type": "pki"})[1] is None
     store = await open_memory(clock)
     yield Pair(vault, mount, Mounted(store, ENGINE, a_mount("pki"), clock))

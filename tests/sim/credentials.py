@@ -17,7 +17,8 @@ from collections import Counter
 from unittest.mock import patch
 
 import structlog
-from support.harness.tokens import DAY, LIMITS, Clock, TokenHarness
+from support.harness.clocks import FakeClock
+from support.harness.tokens import DAY, LIMITS, TokenHarness
 
 from strongroom_node.expiration.tasks import build_task_key, decode_task
 from strongroom_node.lease_index import lease as lease_module
@@ -244,7 +245,7 @@ class World:
 
     def __init__(self, rng):
         self.rng = rng
-        self.clock = Clock()
+        self.clock = FakeClock()
         self.numbers = itertools.count()
         self.events = []
         self.systems = {name: ExternalSystem(self) for name in SYSTEMS}
@@ -282,19 +283,19 @@ class World:
         deadline = self.clock() + seconds
         while self.events and self.events[0][0] <= deadline:
             at, _, effect, done = heapq.heappop(self.events)
-            self.clock.at = max(self.clock.at, at)
+            self.clock.now = max(self.clock.now, at)
             effect()
             if not done.done():
                 done.set_result(None)
             await self.settle()
-        self.clock.at = deadline
+        self.clock.now = deadline
         await self.settle()
 
     # --- a schedule
 
     async def run(self, steps):
         harness = await TokenHarness.open()
-        self.store, harness.clock.at = harness.store, self.clock.at
+        self.store, harness.clock.now = harness.store, self.clock.now
         _, self.owner = await harness.token(ttl=30 * DAY)
         with harness.barrier.view("lease/").transaction() as tx:
             for name in SYSTEMS:

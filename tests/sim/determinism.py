@@ -21,8 +21,8 @@ _entropy = random.Random()
 
 def install():
     """Replace the clocks and the kernel's randomness, and run the work of thread pools at once."""
-    time.monotonic = time.perf_counter = lambda: _clock.seconds
-    time.time = lambda: EPOCH_SECONDS + _clock.seconds
+    time.monotonic = time.perf_counter = lambda: _clock.now
+    time.time = lambda: EPOCH_SECONDS + _clock.now
     os.urandom = _entropy.randbytes
     os.fsync = os.fdatasync = lambda _descriptor: None  # no simulated crash loses the page cache
     ThreadPoolExecutor.submit = _run_inline
@@ -30,7 +30,7 @@ def install():
 
 def run(coroutine, seed):
     """Run a coroutine on a new loop, from the same start for each seed."""
-    _clock.seconds = 1000.0
+    _clock.now = 1000.0
     _entropy.seed(f"entropy {seed}")
     random.seed(seed)
     with asyncio.Runner(loop_factory=lambda: _SimulatedLoop(random.Random(f"threads {seed}"))) as runner:
@@ -51,7 +51,7 @@ class _SkippingSelector(selectors.SelectSelector):
 
     def select(self, timeout=None):
         assert timeout is not None, "deadlock: no task is ready and no timer is set"
-        _clock.seconds += max(timeout, ITERATION_SECONDS)
+        _clock.now += max(timeout, ITERATION_SECONDS)
         return []
 
 

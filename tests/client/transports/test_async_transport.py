@@ -6,7 +6,8 @@ import ssl
 import pytest
 import trustme
 from support.fakes.scripted_http import ScriptedServer, hang, read_request, respond
-from support.harness.clocks import InstantClock, wait_until
+from support.harness.clocks import InstantClock
+from support.harness.polling import wait_until
 from support.servers.loopback import HOST, LoopbackServer
 
 from strongroom_client import Client, RequestRejected

@@ -11,6 +11,7 @@ from uuid import uuid4
 import asyncpg
 import pytest
 from support.harness.clusters.database_cluster import build_storage_settings
+from support.harness.polling import wait_until
 from support.servers.databases.mysql_server import MySQLServer, run_sql
 from support.servers.databases.postgres import Postgres
 
@@ -20,12 +21,6 @@ from strongroom_cluster.mysql.schema import quote_identifier
 from strongroom_cluster.mysql.session import MySQLSession
 from strongroom_cluster.postgresql.session import PostgresqlSession
 from strongroom_node.storages.registry import find_storage
-
-
-async def until(condition: Callable[[], bool], seconds: float = 20) -> None:
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 def write(key: str, value: bytes) -> bytes:
@@ -68,7 +63,7 @@ class DatabaseHarness:
         await self.stores.pop(name).close()
 
     async def leader(self) -> DatabaseStore:
-        await until(lambda: any(store.log.is_active for store in self.stores.values()))
+        await wait_until(lambda: any(store.log.is_active for store in self.stores.values()))
         return next(store for store in self.stores.values() if store.log.is_active)
 
     async def sql(self, text: str) -> list[Any]:

@@ -2,7 +2,8 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
+from support.harness.polling import wait_until
 
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
@@ -52,12 +53,12 @@ async def test_leader_with_a_full_disk_steps_down_and_catches_up_once_space_is_f
     monkeypatch.setattr(full_node.backend, "apply", raise_store_full)
     with pytest.raises(ProposalTimedOut):
         await full_node.log.propose(write("k", b"v"))
-    await until(lambda: other.log.is_active and full_node.log.is_blocked_by_full_disk)
+    await wait_until(lambda: other.log.is_active and full_node.log.is_blocked_by_full_disk)
     index = await other.log.propose(write("l", b"w"))
     with pytest.raises(ProposalRejected):
         await full_node.log.read_index()
     monkeypatch.setattr(full_node.backend, "apply", apply)
-    await until(lambda: full_node.applied_index >= index and not full_node.log.is_blocked_by_full_disk)
+    await wait_until(lambda: full_node.applied_index >= index and not full_node.log.is_blocked_by_full_disk)
     assert full_node.backend.get(b"k")[9:] == b"v"
     assert not harness.failures
 

@@ -3,7 +3,8 @@
 import asyncio
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until
+from cluster.database.conftest import DatabaseHarness
+from support.harness.polling import wait_until
 from support.servers.databases.standby import create_database
 
 from strongroom_cluster.database import connector
@@ -42,7 +43,7 @@ async def test_format_is_raised_once_every_node_supports_it(isolated_harness: Da
     assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
     upgraded = await harness.start("old", campaigns=False)
     await upgrade_format(harness, ["new", "old"])
-    await until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
+    await wait_until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
     await harness.close()
     monkeypatch.undo()
     with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT + 1}"):

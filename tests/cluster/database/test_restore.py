@@ -2,7 +2,8 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
+from support.harness.polling import wait_until
 
 from strongroom_cluster.database import appends, compaction
 from strongroom_cluster.database.port import DatabaseRejected
@@ -32,7 +33,7 @@ async def test_restore_replaces_the_state_on_every_node(harness: DatabaseHarness
     assert await other.log.read_index() >= next_index
     late_node = await harness.start("c")
     for store in harness.stores.values():
-        await until(lambda store=store: store.applied_index >= next_index)
+        await wait_until(lambda store=store: store.applied_index >= next_index)
         records = {key: store.backend.get(key) for key in (b"before", b"restored", b"after")}
         assert records == {b"before": None, b"restored": bytes(8) + b"\x01w", b"after": leader.backend.get(b"after")}
     assert [store.log.era for store in (leader, other, late_node)] == [1, 1, 1]
@@ -120,7 +121,7 @@ async def test_leader_deposed_while_loading_a_restored_state_loads_it_once(harne
     monkeypatch.setattr(DatabaseSnapshots, "_fetch", fetch_slowly)
     records = [(b"restored%05d" % number, bytes(8) + b"\x01w" * 500) for number in range(5000)]
     index = await leader.restoration.restore(create_draft(leader, records))
-    await until(lambda: leader.applied_index >= index)
+    await wait_until(lambda: leader.applied_index >= index)
     assert len(fetches) == 1
     assert {key: leader.backend.get(key) for key, _ in records} == dict(records)
     assert not harness.failures

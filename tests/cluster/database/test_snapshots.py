@@ -1,9 +1,10 @@
 import asyncio
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
 from hypothesis import given
 from hypothesis import strategies as st
+from support.harness.polling import wait_until
 
 from strongroom_cluster.database import compaction
 from strongroom_cluster.database.compaction import is_snapshot_due
@@ -40,7 +41,7 @@ async def test_log_is_compacted_and_a_new_node_loads_a_snapshot(harness: Databas
 
     async def write_more() -> int:
         """Wait for a snapshot that is due, so that the writes cannot outrun compaction on a slow database."""
-        await until(lambda: not is_snapshot_due(leader.log.log_bytes, leader.backend.size_bytes(), 3 << 20))
+        await wait_until(lambda: not is_snapshot_due(leader.log.log_bytes, leader.backend.size_bytes(), 3 << 20))
         await asyncio.sleep(0.02)
         return await leader.log.propose(write("more", b"x" * (1 << 18)))
 
@@ -60,7 +61,7 @@ async def test_log_is_compacted_and_a_new_node_loads_a_snapshot(harness: Databas
     while (await harness.sql("SELECT min(index) FROM {log}"))[0][0] < index - 15:
         index = await write_more()
     new = await harness.start("b", campaigns=False)
-    await until(lambda: new.applied_index >= index)
+    await wait_until(lambda: new.applied_index >= index)
     assert new.backend.get(b"k9") == leader.backend.get(b"k9")
     assert not harness.failures
 
@@ -70,7 +71,7 @@ async def test_copy_whose_last_entry_cannot_be_verified_is_replaced(harness: Dat
     leader = await harness.leader()
     other = await harness.start("b", campaigns=False)
     index = await leader.log.propose(write("k", b"lost"))
-    await until(lambda: other.applied_index == index)
+    await wait_until(lambda: other.applied_index == index)
     await harness.stop("b")
     # Simulate a failover that lost this entry, followed by compaction: the log starts right after the copy.
     await leader.log.propose(write("k", b"kept"))

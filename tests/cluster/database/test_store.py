@@ -2,8 +2,9 @@ import asyncio
 from urllib.parse import urlsplit
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 
 from strongroom_cluster.database import connector, follower
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
@@ -138,7 +139,7 @@ async def test_leadership_transfer_activates_the_standby(harness: DatabaseHarnes
     await harness.leader()
     second = await harness.start("b")
     assert await first.log.transfer_leadership()
-    await until(lambda: second.log.is_active)
+    await wait_until(lambda: second.log.is_active)
     assert not first.log.is_active
 
 
@@ -147,7 +148,7 @@ async def test_sealed_node_follows_but_never_leads(harness: DatabaseHarness):
     await asyncio.sleep(0.3)
     assert not sealed.log.is_active
     leader = await harness.start("b")
-    await until(lambda: leader.log.is_active)
+    await wait_until(lambda: leader.log.is_active)
     index = await leader.log.propose(write("k", b"v"))
     assert await sealed.log.wait_until_applied(index, 10)
 
@@ -206,7 +207,7 @@ async def test_leader_tracks_the_log_size(harness: DatabaseHarness):
     leader = await harness.leader()
     other = next(store for store in harness.stores.values() if store is not leader)
     await leader.log.propose(write("k", bytes(100_000)))
-    await until(lambda: leader.log.log_bytes > 100_000)
+    await wait_until(lambda: leader.log.log_bytes > 100_000)
     assert leader.log.append_seconds.count == 1
     assert other.log.log_bytes == 0
 
@@ -232,14 +233,14 @@ async def test_partitioned_leader_loses_its_lease_and_becomes_a_follower(harness
     old.set_silent(is_silent=True)
     try:
         delayed = old.log.propose(write("delayed", b"v"))
-        await until(lambda: new.log.is_active)
+        await wait_until(lambda: new.log.is_active)
         index = await new.log.propose(write("k", b"v"))
         assert not delayed.done()
     finally:
         old.set_silent(is_silent=False)
     with pytest.raises(ProposalRejected):
         await delayed
-    await until(lambda: old.applied_index >= index)
+    await wait_until(lambda: old.applied_index >= index)
     assert old.backend.get(b"delayed") is None
 
 
@@ -262,7 +263,7 @@ async def test_an_outage_is_logged_once_for_each_cause(harness: DatabaseHarness,
     monkeypatch.setattr(follower, "POLL_INTERVAL_SECONDS", 0.001)
     with capture_logs() as logs:
         harness.wrap_operation(monkeypatch, "read_leader_row", fail)
-        await until(lambda: not causes)
+        await wait_until(lambda: not causes)
         await standby.log.read_index()
     assert [(line["log_level"], line.get("reason")) for line in logs] == [
         ("warning", "connection lost"),

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 
 from strongroom_cluster.forwarding import frames, link, receiver, sender
@@ -103,12 +104,6 @@ async def start_request(active: ActiveNode, standby: ForwardSender, **header: st
     task = asyncio.ensure_future(standby.forward("n1", active.address, header, b"abc", 5))
     await active.until(lambda: len(active.requests) > count)
     return task
-
-
-async def wait_until(condition) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 async def test_forwarded_request_returns_the_response(active: ActiveNode, standby: ForwardSender) -> None:

@@ -5,7 +5,8 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
+from support.harness.polling import wait_until
 
 from strongroom_cluster.database import connector
 from strongroom_cluster.database.port import QUERY_TIMEOUT_SECONDS, DatabaseUnreachable, StoredSnapshot
@@ -51,9 +52,9 @@ async def test_takeover_waits_for_an_append_in_flight(harness, database_server, 
     await old.renew(term)
     with hold_locks(harness, database_server, "INSERT INTO {log} VALUES (1, 0, 0, '')"):
         append_task = asyncio.ensure_future(old.append(term, 1, [b"entry"] * count))
-        await until(lambda: count_lock_waits(database_server) == 1)
+        await wait_until(lambda: count_lock_waits(database_server) == 1)
         takeover_task = asyncio.ensure_future(new.raise_term(term))
-        await until(lambda: takeover_task.done() or count_lock_waits(database_server) == 2)
+        await wait_until(lambda: takeover_task.done() or count_lock_waits(database_server) == 2)
         assert not takeover_task.done()
     assert await takeover_task > term
     assert (await new.find_entry(count)).term == term

@@ -6,12 +6,13 @@ import time
 from uuid import uuid4
 
 import pytest
-from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, write
 from cluster.database.test_format import isolated_harness, upgrade_format  # noqa: F401
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
 from support.harness.clusters.database_cluster import DatabaseCluster
+from support.harness.polling import wait_until
 from support.samples.certificates import Authority
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import Postgres, running_postgres
@@ -105,7 +106,7 @@ async def test_node_retries_the_connection_as_often_as_configured(tmp_path):
         assert [log["retry"] for log in logs if log["event"] == "waiting for the database"] == [1, 2]
         harness.settings["connect_retries_max"] = 0
         start_task = asyncio.ensure_future(harness.start("a"))
-        await until(lambda: any(log.get("retry") == 4 for log in logs))
+        await wait_until(lambda: any(log.get("retry") == 4 for log in logs))
         server.start()
         await start_task
         await harness.leader()

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
+from support.harness.polling import wait_until
 from support.harness.simulated import real_world_after
 
 from strongroom_cluster.errors import ProposalRejected
@@ -20,12 +21,6 @@ from strongroom_cluster.tls.credentials import NodeCredentials
 
 # All nodes share one thread, and other tests share the machine, so short timeouts would cause spurious elections.
 TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)
-
-
-async def wait_until(condition: Callable[[], bool], seconds: float = 60) -> None:
-    async with asyncio.timeout(seconds):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 class Cluster:
@@ -104,8 +99,3 @@ async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
     new_cluster = Cluster(tmp_path)
     yield new_cluster
     await new_cluster.close()
-
-
-@pytest.fixture
-def until() -> Callable[..., object]:
-    return wait_until

@@ -7,6 +7,7 @@ import structlog
 from sim.calm import calm
 from sim.world import World
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.core import RaftCore
@@ -76,21 +77,21 @@ def test_new_learner_is_not_excluded_by_one_lagging_voter() -> None:
 
 
 @pytest.mark.integration
-async def test_node_removed_while_down_reports_its_exclusion(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_node_removed_while_down_reports_its_exclusion(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 3)
     name = next(name for name, store in cluster.stores.items() if store is not leader)
     await cluster.kill(name)
     await leader.log.change_members(lambda members: members.without(name))
     others = dict(cluster.stores)
-    await until(lambda: all(name not in store.log.members for store in others.values()))
+    await wait_until(lambda: all(name not in store.log.members for store in others.values()))
     # As if the grace period for replicating the removal had expired.
     leader.log.core.configuration.release_removed_peers(math.inf)
     removed = await cluster.start(name)
-    await until(lambda: removed.log.is_excluded)
+    await wait_until(lambda: removed.log.is_excluded)
     assert not removed.log.core.configuration.is_removed
     assert await leader.log.read_index()
     # After the node is added again, the first message of a member ends its exclusion.
     await cluster.change_members(lambda members: members.with_learner(name, cluster.addresses[name]))
-    await until(lambda: not removed.log.is_excluded and removed.applied_index >= leader.applied_index)
+    await wait_until(lambda: not removed.log.is_excluded and removed.applied_index >= leader.applied_index)
     assert [type(failure) for failure in cluster.failures] == [ConnectionAbortedError]  # the one that was killed

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.harness.polling import wait_until
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft.stats import PeerTraffic, RaftStats
@@ -19,8 +20,8 @@ def test_new_stats_are_zero() -> None:
     assert PeerTraffic() == PeerTraffic(0, 0, 0, 0, 0)
 
 
-async def test_proposals_reads_elections_and_traffic_are_counted(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
+    leader = await start_cluster(cluster)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     await fill(leader, 100)
     for _ in range(5):
@@ -30,7 +31,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster, until)
         await store.log.read_index()
         with pytest.raises(ProposalRejected):
             await store.log.propose(b"x")
-    await until(lambda: all(store.applied_index == leader.applied_index for store in others))
+    await wait_until(lambda: all(store.applied_index == leader.applied_index for store in others))
     stats = leader.log.stats
     assert 0 < stats.proposed == stats.commit_seconds.count <= 102
     assert 0 < stats.commit_seconds.total < 60
@@ -56,24 +57,24 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster, until)
     assert await leader.log.transfer_leadership()
     assert (stats.transfer_seconds.count, stats.leadership_seconds.count) == (1, 1)
     assert 0 < stats.transfer_seconds.total < stats.leadership_seconds.total
-    await until(lambda: any(store.log.is_active for store in others))
+    await wait_until(lambda: any(store.log.is_active for store in others))
     successor = next(store for store in others if store.log.is_active)
-    await until(lambda: successor.log.stats.contact_seconds.count >= 2)
+    await wait_until(lambda: successor.log.stats.contact_seconds.count >= 2)
     await successor.log.change_members(lambda members: members.without(name))
-    await until(lambda: name not in successor.log.stats.traffic)
+    await wait_until(lambda: name not in successor.log.stats.traffic)
     await asyncio.sleep(0)
 
 
-async def test_snapshot_is_counted_by_sender_and_receiver(cluster, until, monkeypatch):
+async def test_snapshot_is_counted_by_sender_and_receiver(cluster, monkeypatch):
     from strongroom_cluster.raft.disk import journal
 
     monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
-    leader = await start_cluster(cluster, until)
+    leader = await start_cluster(cluster)
     for start in range(0, 100, 10):
         await fill(leader, 10, start=start, size=4000)
     new = await cluster.start("n9", bootstrap=False)
     await leader.log.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
-    await until(lambda: is_caught_up(leader.log, "n9"))
+    await wait_until(lambda: is_caught_up(leader.log, "n9"))
     assert (leader.log.stats.snapshots_sent, new.log.stats.snapshots_received) == (1, 1)
     assert leader.log.stats.snapshot_send_seconds.total > 0
     assert new.log.stats.snapshot_receive_seconds.total > 0

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 from support.harness.faults.full_disk import FullDisk
+from support.harness.polling import wait_until
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import BATCH_WRITES_MAX
@@ -51,7 +52,7 @@ def read(store, number):
     return store.barrier.view("logical/x/").get(f"k{number}")
 
 
-async def start_cluster(cluster, until):
+async def start_cluster(cluster):
     for name in list(cluster.addresses):
         await cluster.start(name)
     return await cluster.leader()
@@ -66,8 +67,8 @@ async def change_members(cluster, change):
             return leader
 
 
-async def test_writes_are_replicated_and_survive_a_leader_crash(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_writes_are_replicated_and_survive_a_leader_crash(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 200)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     for store in cluster.stores.values():
@@ -78,12 +79,12 @@ async def test_writes_are_replicated_and_survive_a_leader_crash(cluster, until):
     leader = await cluster.leader()
     await fill(leader, 50, start=200)
     restarted = await cluster.start(name)
-    await until(lambda: restarted.applied_index == leader.applied_index)
+    await wait_until(lambda: restarted.applied_index == leader.applied_index)
     assert all(read(restarted, number) for number in range(250))
 
 
-async def test_standby_rejects_writes_and_a_minority_serves_no_reads(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_standby_rejects_writes_and_a_minority_serves_no_reads(cluster):
+    leader = await start_cluster(cluster)
     standby = next(store for store in cluster.stores.values() if store is not leader)
     with pytest.raises(ProposalRejected):
         await standby.log.propose(b"x")
@@ -91,7 +92,7 @@ async def test_standby_rejects_writes_and_a_minority_serves_no_reads(cluster, un
     survivor = names[0]
     for name in names[1:]:
         await cluster.kill(name)
-    await until(lambda: cluster.stores[survivor].log.state is LeadershipState.STANDBY)
+    await wait_until(lambda: cluster.stores[survivor].log.state is LeadershipState.STANDBY)
     read_task = asyncio.ensure_future(cluster.stores[survivor].log.read_index())
     done, _ = await asyncio.wait([read_task], timeout=0.3)
     assert not done
@@ -100,8 +101,8 @@ async def test_standby_rejects_writes_and_a_minority_serves_no_reads(cluster, un
         await read_task
 
 
-async def test_closing_the_leader_transfers_leadership(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_closing_the_leader_transfers_leadership(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 3)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     term = leader.log.core.raft.term
@@ -111,26 +112,26 @@ async def test_closing_the_leader_transfers_leadership(cluster, until):
     assert await fill(successor, 3, start=10)
 
 
-async def test_learner_catches_up_by_snapshot_and_becomes_a_voter(cluster, until, monkeypatch):
+async def test_learner_catches_up_by_snapshot_and_becomes_a_voter(cluster, monkeypatch):
     from strongroom_cluster.raft.disk import journal
 
     monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
-    leader = await start_cluster(cluster, until)
+    leader = await start_cluster(cluster)
     for start in range(0, 300, 10):
         await fill(leader, 10, start=start, size=4000)
     assert leader.log.core.journal.base_index > 5
     new = await cluster.start("n9", bootstrap=False)
     await change_members(cluster, lambda members: members.with_learner("n9", cluster.addresses["n9"]))
-    await until(lambda: any(is_caught_up(store.log, "n9") for store in cluster.stores.values()))
+    await wait_until(lambda: any(is_caught_up(store.log, "n9") for store in cluster.stores.values()))
     assert read(new, 299) is not None
     assert new.log.core.journal.base_index > 5
     assert not new.log.core.configuration.is_voter
     await change_members(cluster, lambda members: members if "n9" in members.voters else members.with_voter("n9"))
-    await until(lambda: new.log.core.configuration.is_voter)
+    await wait_until(lambda: new.log.core.configuration.is_voter)
     assert new.barrier.get_plain("core/seal-config") is None
     await cluster.stores.pop("n9").close()
     restarted = await cluster.start("n9", bootstrap=False)
-    await until(lambda: restarted.applied_index >= leader.applied_index)
+    await wait_until(lambda: restarted.applied_index >= leader.applied_index)
     assert restarted.log.core.configuration.is_voter
     assert read(restarted, 0) is not None
     leader = await change_members(cluster, lambda members: members.without("n9") if "n9" in members else members)
@@ -142,7 +143,7 @@ def open_single_node(directory, timings=RaftTimings()):
     return open_raft_store(directory / "n0", RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1", timings))
 
 
-async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path, until):
+async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path):
     store = open_single_node(tmp_path)
     with pytest.raises(NotActive):
         await store.barrier.keyring.initialize(ROOT_KEY)
@@ -150,7 +151,7 @@ async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path,
     with pytest.raises(ProposalRejected):
         store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     assert await store.log.read_index() == store.applied_index
     assert not store.peering.is_open
@@ -158,17 +159,17 @@ async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path,
     await store.close()
 
 
-async def test_node_below_its_disk_reserve_rejects_writes_and_serves_reads(tmp_path, until):
+async def test_node_below_its_disk_reserve_rejects_writes_and_serves_reads(tmp_path):
     settings = RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path / "n0", settings)
     store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.close()
     store = open_raft_store(tmp_path / "n0", replace(settings, reserve_bytes=1 << 62))
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     assert store.log.is_full
     with pytest.raises(LogFull):
         await fill(store, 1)
@@ -179,7 +180,7 @@ async def test_node_below_its_disk_reserve_rejects_writes_and_serves_reads(tmp_p
     assert await store.log.read_index() == store.applied_index
     assert read(store, 2) is not None
     store.log.core.space.reserve_bytes = 0
-    await until(lambda: not store.log.is_full)
+    await wait_until(lambda: not store.log.is_full)
     await fill(store, 1, start=3)
     await store.close()
 
@@ -199,11 +200,11 @@ NO_TICKS = RaftTimings(
 )  # fmt: skip
 
 
-async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(tmp_path, until, monkeypatch):
+async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, NO_TICKS)
     store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 1)
     loop, journal, events = asyncio.get_running_loop(), store.log.core.journal, []
     write = journal.write
@@ -227,11 +228,11 @@ async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(t
     await store.close()
 
 
-async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp_path, until, monkeypatch):
+async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, RaftTimings(commit_seconds_max=3600))  # so that no write fails by timeout
     store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 1)
     disk = FullDisk(monkeypatch)
     disk.folders, disk.tears = [tmp_path / "n0" / "journal"], 0
@@ -247,7 +248,7 @@ async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp
     undecided = await asyncio.wait_for(asyncio.gather(*commits[:BATCH_WRITES_MAX], return_exceptions=True), 60)
     assert {type(result) for result in undecided} == {CommitUnknown}
     disk.folders = []
-    await until(lambda: not store.log.is_full)
+    await wait_until(lambda: not store.log.is_full)
     assert view.get("w0") is not None
     await fill(store, 5, start=1)
     assert not view.get("w999")
@@ -257,8 +258,8 @@ async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp
     await restarted.close()
 
 
-async def test_node_leaves_the_cluster_and_rejoins(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_node_leaves_the_cluster_and_rejoins(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 5)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     others = [key for key in cluster.stores if key != name]
@@ -272,17 +273,17 @@ async def test_node_leaves_the_cluster_and_rejoins(cluster, until):
     await fill(successor, 5, start=5)
     assert read(leader, 9) is None
     await leader.enter(cluster.credentials(name))
-    await until(lambda: leader.applied_index >= successor.applied_index)
+    await wait_until(lambda: leader.applied_index >= successor.applied_index)
     await leader.log.read_index()
     assert read(leader, 9) is not None
     assert not cluster.failures
 
 
-async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path, until):
+async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path):
     store = open_single_node(tmp_path)
     store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.barrier.put_plain({"core/hsm/barrier-unseal-keys": b"under the new seal"})
     await store.close()
@@ -294,11 +295,11 @@ async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path, until):
     assert wrapped_key == b"under the new seal"
 
 
-async def test_sealed_node_has_its_latest_keys_after_a_power_cut(tmp_path, until):
+async def test_sealed_node_has_its_latest_keys_after_a_power_cut(tmp_path):
     store = open_single_node(tmp_path)
     store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.barrier.keyring.rekey(ROOT_KEY[::-1], {"core/seal-config": b"new"})
     await fill(store, 3, start=3)
@@ -312,7 +313,7 @@ async def test_sealed_node_has_its_latest_keys_after_a_power_cut(tmp_path, until
     assert restarted.barrier.get_plain("core/seal-config") == b"new"
     restarted.barrier.unseal(ROOT_KEY[::-1])
     await restarted.enter(None)
-    await until(lambda: restarted.log.is_active)
+    await wait_until(lambda: restarted.log.is_active)
     assert read(restarted, 5) is not None
     await restarted.close()
 
@@ -338,13 +339,13 @@ async def test_file_storage_directory_is_rejected_by_raft(tmp_path):
         open_single_node(tmp_path)
 
 
-async def test_partitioned_leader_is_replaced_and_catches_up(cluster, until):
-    old = await start_cluster(cluster, until)
+async def test_partitioned_leader_is_replaced_and_catches_up(cluster):
+    old = await start_cluster(cluster)
     await fill(old, 5)
     old.set_silent(is_silent=True)
     others = [store for store in cluster.stores.values() if store is not old]
-    await until(lambda: not old.log.is_active and any(store.log.is_active for store in others))
+    await wait_until(lambda: not old.log.is_active and any(store.log.is_active for store in others))
     await fill(await cluster.leader(), 5, start=5)
     assert read(old, 9) is None
     old.set_silent(is_silent=False)
-    await until(lambda: read(old, 9) is not None)
+    await wait_until(lambda: read(old, 9) is not None)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
 from strongroom_cluster.forwarding.outcome import reject_request
@@ -31,12 +32,6 @@ CA = generate_ca(time.time())
 
 def issue(name, ca=CA):
     return issue_node_certificate(ca, name, time.time())
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 class Node:
@@ -68,7 +63,7 @@ async def pair(monkeypatch):
 
 async def connect(sender, receiver):
     sender.peer_addresses = [receiver.address]
-    await until(lambda: receiver.connected == {"a"})
+    await wait_until(lambda: receiver.connected == {"a"})
 
 
 async def stall():
@@ -108,7 +103,7 @@ async def test_reporter_runs_only_while_there_are_peers(pair):
     assert sender.connections.reporter._input.family == socket.AF_UNIX, "/proc can reopen a pipe, but not a socket"
     assert "Max core file size        0                    0" in (process / "limits").read_text()
     sender.peer_addresses = []
-    await until(lambda: not receiver.connected)
+    await wait_until(lambda: not receiver.connected)
     assert not process.exists()
 
 
@@ -119,7 +114,7 @@ async def test_killed_reporter_is_restarted_with_a_warning(pair):
     first = reporter.pid
     with capture_logs() as logs:
         os.kill(first, signal.SIGKILL)
-        await until(lambda: reporter.pid not in {first, None})
+        await wait_until(lambda: reporter.pid not in {first, None})
     assert [entry["reason"] for entry in logs if "reporter" in entry["event"]] == ["it exited with status -9"]
 
 
@@ -128,9 +123,9 @@ async def test_connection_under_a_retired_ca_is_closed_until_the_sender_renews(p
     await connect(sender, receiver)
     new_ca = generate_ca(time.time())
     receiver.connections.renew(issue("b", new_ca))
-    await until(lambda: not receiver.connected)
+    await wait_until(lambda: not receiver.connected)
     sender.connections.renew(issue("a", new_ca))
-    await until(lambda: receiver.connected == {"a"})
+    await wait_until(lambda: receiver.connected == {"a"})
 
 
 async def test_notice_that_arrives_in_parts_is_reassembled(pair):
@@ -139,9 +134,9 @@ async def test_notice_that_arrives_in_parts_is_reassembled(pair):
     _, writer = await asyncio.open_connection("127.0.0.1", receiver.connections.port, ssl=context)
     data = NOTICE.pack(1) + NOTICE.pack(2)
     writer.write(data[:11])
-    await until(lambda: receiver.notices == [("c", 1)])
+    await wait_until(lambda: receiver.notices == [("c", 1)])
     writer.write(data[11:])
-    await until(lambda: receiver.notices == [("c", 1), ("c", 2)])
+    await wait_until(lambda: receiver.notices == [("c", 1), ("c", 2)])
     writer.transport.abort()
 
 
@@ -156,7 +151,7 @@ async def test_older_node_logs_no_rejection_of_a_reporter(pair):
     older = ClusterListener("127.0.0.1", 0, dict.fromkeys(FORWARDING, create_link), issue("old"), RejectionLog())
     older.start()
     sender.peer_addresses = [f"127.0.0.1:{older.port}"]
-    await until(lambda: links and not older._open)
+    await wait_until(lambda: links and not older._open)
     await older.close()
     assert older.refusals.count == 0
 
@@ -171,7 +166,7 @@ async def test_paused_process_is_not_reported(pair):
     with subprocess.Popen([sys.executable, "-S", "-c", "input()"], stdin=subprocess.PIPE) as process:
         status = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
         process.send_signal(signal.SIGSTOP)
-        await until(lambda: is_paused(status))
+        await wait_until(lambda: is_paused(status))
         reporter = StallReporter(StalledPulse(), status, issue("c"))
 
         def report():
@@ -180,11 +175,11 @@ async def test_paused_process_is_not_reported(pair):
 
         report_task = asyncio.ensure_future(asyncio.to_thread(report))
         try:
-            await until(lambda: receiver.connected == {"c"})
+            await wait_until(lambda: receiver.connected == {"c"})
             await asyncio.sleep(0.15)
             assert not receiver.notices
             process.send_signal(signal.SIGCONT)
-            await until(lambda: receiver.notices)
+            await wait_until(lambda: receiver.notices)
         finally:
             receiver.connections.notices.close()
             await asyncio.gather(report_task, return_exceptions=True)

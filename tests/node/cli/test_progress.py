@@ -4,6 +4,7 @@ import io
 import threading
 
 import pytest
+from support.harness.clocks import FakeClock
 
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.progress import ProgressLine, track_upload
@@ -18,15 +19,8 @@ class Terminal(io.StringIO):
         return [line.rstrip() for line in self.getvalue().split("\r") if line]
 
 
-class Clock:
-    now = 0.0
-
-    def __call__(self):
-        return self.now
-
-
 def test_without_a_terminal_a_line_is_printed_every_ten_seconds():
-    log, clock = io.StringIO(), Clock()
+    log, clock = io.StringIO(), FakeClock(0.0)
     progress = ProgressLine(log, clock)
     progress.start_step(1, 2)
     for second in range(26):
@@ -51,7 +45,7 @@ def test_without_a_terminal_a_line_is_printed_every_ten_seconds():
     ],
 )  # fmt: skip
 def test_a_line_has_the_count_the_rate_and_the_remaining_time(show, line):
-    log, clock = io.StringIO(), Clock()
+    log, clock = io.StringIO(), FakeClock(0.0)
     progress = ProgressLine(log, clock)
     show(progress, 0)
     clock.now = 10
@@ -60,7 +54,7 @@ def test_a_line_has_the_count_the_rate_and_the_remaining_time(show, line):
 
 
 def test_a_command_that_takes_under_ten_seconds_logs_nothing():
-    log, clock = io.StringIO(), Clock()
+    log, clock = io.StringIO(), FakeClock(0.0)
     with ProgressLine(log, clock) as progress:
         progress.show_bar("Reading", 0)
         clock.now = 9.9
@@ -69,7 +63,7 @@ def test_a_command_that_takes_under_ten_seconds_logs_nothing():
 
 
 def test_a_line_is_printed_while_the_command_is_blocked():
-    written, clock = threading.Event(), Clock()
+    written, clock = threading.Event(), FakeClock(0.0)
     log = io.StringIO()
     log.flush = written.set
     with ProgressLine(log, clock) as progress:
@@ -82,7 +76,7 @@ def test_a_line_is_printed_while_the_command_is_blocked():
 def test_a_terminal_drops_frequent_updates_but_never_a_new_phase(tmp_path):
     terminal = Terminal()
     (tmp_path / "snapshot").write_bytes(bytes(1000))
-    with ProgressLine(terminal, Clock()) as progress, (tmp_path / "snapshot").open("rb") as file:
+    with ProgressLine(terminal, FakeClock(0.0)) as progress, (tmp_path / "snapshot").open("rb") as file:
         upload = track_upload(file, progress, "Verifying")
         while upload.read(350):
             pass
@@ -94,7 +88,7 @@ def test_a_terminal_drops_frequent_updates_but_never_a_new_phase(tmp_path):
 
 
 def test_cleared_line_is_not_redrawn_during_a_prompt():
-    terminal, clock = Terminal(), Clock()
+    terminal, clock = Terminal(), FakeClock(0.0)
     progress = ProgressLine(terminal, clock)
     progress.show_wait("Reading")
     progress.clear()
@@ -132,7 +126,7 @@ def test_a_slow_request_shows_a_wait_unless_the_command_shows_its_progress(monke
 
 
 def test_a_terminal_shows_nothing_before_the_delay():
-    terminal, clock = Terminal(), Clock()
+    terminal, clock = Terminal(), FakeClock(0.0)
     progress = ProgressLine(terminal, clock, delay_seconds=2)
     progress.show_wait("Waiting")
     clock.now = 2

@@ -15,7 +15,7 @@ from random import Random
 
 import pytest
 import structlog
-from support.harness.mounted import Clock
+from support.harness.clocks import FakeClock
 from support.harness.observers import Copied, Mapped, Onlooker, answer_of
 from support.harness.raft_node import Body, running_raft_node
 
@@ -58,7 +58,7 @@ RULES = (
 class Operator:
     """Makes random changes to the cluster with a root token. A rejected request changes nothing."""
 
-    def __init__(self, node, random: Random, clock: Clock) -> None:
+    def __init__(self, node, random: Random, clock: FakeClock) -> None:
         self.node, self.random, self.clock = node, random, clock
         self.tokens: list[str] = []
         self.archive = b""
@@ -202,7 +202,7 @@ class Operator:
 async def operator(tmp_path):
     """Yield an operator of a single node that has secrets, three entities and three policies."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
-    clock = Clock()
+    clock = FakeClock()
     async with running_raft_node(tmp_path, now=clock) as node:
         operator = Operator(node, Random(SEED), clock)
         await node.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})

@@ -2,7 +2,8 @@ import asyncio
 import ssl
 
 import pytest
-from support.harness.mounted import Clock, a_mount
+from support.harness.clocks import FakeClock
+from support.harness.mounted import a_mount
 
 from strongroom_node.core.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
@@ -11,7 +12,7 @@ from strongroom_node.telemetry.metrics import Metrics
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
 @pytest.fixture

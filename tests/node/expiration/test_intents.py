@@ -37,12 +37,12 @@ async def test_intent_fixes_the_lease_id_and_ttl_before_the_secret_is_created(ha
     await intent.check()
     assert harness.leases.get(intent.lease_id) is None
     assert is_stored(harness, intent.lease_id)
-    harness.clock.pass_(5)
+    harness.clock.advance(5)
     response = await intent.settle({"username": "ann"}, lambda tx: tx.put("user/ann", b"2"))
     assert (response.data, response.secret.lease_id, response.secret.ttl) == ({"username": "ann"}, intent.lease_id, 100)
     assert harness.leases.get(intent.lease_id).expire_time == intent.expire_time
     assert list_engine_records(harness) == ["user/ann"]
-    harness.clock.pass_(95)
+    harness.clock.advance(95)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
     assert harness.records() == before
@@ -59,10 +59,10 @@ async def test_settle_writes_engine_records_with_the_lease(harness, owner):
 async def test_unsettled_intent_is_revoked_after_a_minute(harness, owner):
     intent = harness.intend(owner, pending_creation=SLOW, internal={"user": "ann"})
     await intent.begin()
-    harness.clock.pass_(59)
+    harness.clock.advance(59)
     await revoke_all_due(harness.worker)
     assert harness.revoked == []
-    harness.clock.pass_(2)
+    harness.clock.advance(2)
     harness.attach()
     await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
@@ -95,12 +95,12 @@ async def test_intent_cannot_settle_once_its_revocation_has_started(harness, own
 async def test_possibly_premature_revocation_runs_twice(harness, owner):
     intent = harness.intend(owner, pending_creation=PendingCreation(again_seconds=600.0))
     await intent.begin()
-    harness.clock.pass_(61)
+    harness.clock.advance(61)
     await revoke_all_due(harness.worker)
-    harness.clock.pass_(599)
+    harness.clock.advance(599)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
-    harness.clock.pass_(2)
+    harness.clock.advance(2)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id] * 2
     assert harness.leases.get_stored(intent.lease_id) is None

@@ -35,7 +35,7 @@ async def test_lease_ids_sort_by_creation_time(harness):
     names = []
     for _ in range(5):
         names.append((await harness.lease(entry)).secret.lease_id.rpartition("/")[2])
-        harness.clock.pass_(0.002)  # two milliseconds, because float rounding may lose part of one
+        harness.clock.advance(0.002)  # two milliseconds, because float rounding may lose part of one
     assert names == sorted(names)
     assert harness.index.view.list_page(f"token/{entry.key}") == names
 
@@ -80,7 +80,7 @@ async def test_lease_of_a_batch_token_is_bounded_by_the_token_and_its_parent(har
     _, entry = await harness.token(parent, type="batch", ttl=100)
     response = await harness.lease(entry)
     assert response.secret.ttl == 100
-    harness.clock.pass_(50)
+    harness.clock.advance(50)
     renewed = await harness.leases.renew(response.secret.lease_id, 600, renew_secret, lambda _: LIMITS)
     assert renewed.secret.ttl == 50
     await harness.tokens.revoke(parent.key)
@@ -91,17 +91,17 @@ async def test_lease_of_a_batch_token_is_bounded_by_the_token_and_its_parent(har
 async def test_renewal_counts_from_now_and_not_past_the_maximum(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry, max_ttl=1000)).secret.lease_id
-    harness.clock.pass_(500)
+    harness.clock.advance(500)
     renewed = await harness.leases.renew(lease_id, 100, renew_secret, lambda _: LIMITS)
     assert renewed.secret.ttl == 100
     assert harness.leases.get(lease_id).last_renewal == harness.clock()
     renewed = await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
     assert renewed.secret.ttl == 500
     assert len(harness.index.list_due(10)) == 2
-    harness.clock.pass_(499.5)
+    harness.clock.advance(499.5)
     renewed = await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
     assert 0 < harness.leases.get(lease_id).expire_time - harness.clock() <= 0.5
-    harness.clock.pass_(0.5)
+    harness.clock.advance(0.5)
     with pytest.raises(BadRequest, match="lease expired"):
         await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
 
@@ -167,7 +167,7 @@ async def test_cancelled_revocation_is_retried(harness):
     await asyncio.wait([request])
     del harness.revoke_secret
     assert harness.leases.get(lease_id).due < before.due
-    harness.clock.pass_(70)
+    harness.clock.advance(70)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id, lease_id]
     assert harness.leases.get(lease_id) is None
@@ -180,7 +180,7 @@ async def test_revocation_with_a_lost_response_is_retried(harness):
     with pytest.raises(SystemUnreachable):
         await harness.leases.revoke(lease_id)
     del harness.failing[lease_id]
-    harness.clock.pass_(70)
+    harness.clock.advance(70)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
     assert harness.leases.get(lease_id) is None
@@ -252,9 +252,9 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
     mine = [(await harness.lease(entry)).secret.lease_id for _ in range(2)]
     theirs = (await harness.lease(entry, path="pki/issue", mount=other)).secret.lease_id
     harness.failing |= dict.fromkeys((*mine, theirs), RuntimeError("x" * 10_000))
-    harness.clock.pass_(601)
+    harness.clock.advance(601)
     for _ in range(6):
-        harness.clock.at = await revoke_all_due(harness.worker)
+        harness.clock.now = await revoke_all_due(harness.worker)
     assert harness.leases.count_irrevocable() == {"fake_1234": 2, "pki_1": 1}
     assert {lease.id for lease in harness.leases.list_irrevocable()} == {*mine, theirs}
     assert len(harness.leases.list_irrevocable(1)) == 1

@@ -41,7 +41,7 @@ async def run_until(harness, end):
     """Run the expiration worker at each due time until `end`."""
     while harness.clock() < end:
         next_at = await revoke_all_due(harness.worker)
-        harness.clock.at = max(harness.clock(), min(end, next_at))
+        harness.clock.now = max(harness.clock(), min(end, next_at))
     await revoke_all_due(harness.worker)
 
 
@@ -90,7 +90,7 @@ async def test_hanging_revocation_does_not_block_others_of_its_system(harness, o
         harness.revoked.append(lease.id)
 
     harness.revoke_secret = revoke
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases[1:])
     assert harness.leases.get(stuck).attempts == 1
@@ -109,7 +109,7 @@ async def test_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner,
         harness.revoked.append(lease.id)
 
     harness.revoke_secret = revoke
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await harness.worker.scan_due()
     assert len(harness.index.view.walk("held")) == 38  # 4 more are in flight, and 8 are queued
     resume.set()
@@ -124,7 +124,7 @@ async def test_leases_of_a_fast_system_are_not_held(harness, owner, monkeypatch)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     held = []
     monkeypatch.setattr(harness.leases.removal, "mark_held", held.append)
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
     assert not held
@@ -136,7 +136,7 @@ async def test_mass_revocation_yields_to_the_event_loop(harness, owner, monkeypa
         await harness.lease(owner, ttl=10)
     stretches = Stretches(harness.index.get_in_transaction)
     monkeypatch.setattr(harness.index, "get_in_transaction", stretches)
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert harness.leases.list_page("db") == []
     assert max(stretches.counts) <= removal_module.SLICE_SIZE
@@ -151,7 +151,7 @@ async def test_secrets_are_revoked_in_batches_if_the_engine_supports_it(harness,
         return True
 
     harness.revoke_together = revoke_batch
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert [len(batch) for batch in batches] == [64, 36]
     assert set.union(*batches) == leases
@@ -167,7 +167,7 @@ async def test_failing_lease_does_not_block_the_rest_of_its_batch(harness, owner
         raise RuntimeError("the statement failed")
 
     harness.revoke_together = revoke_batch
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(set(leases) - {leases[3]})
     assert "owns objects" in harness.leases.get(leases[3]).error
@@ -177,7 +177,7 @@ async def test_corrupt_engine_record_does_not_block_other_revocations(harness, o
     broken = (await harness.lease(owner, ttl=10)).secret.lease_id
     good = (await harness.lease(owner, ttl=10)).secret.lease_id
     harness.failing[broken] = FrameInvalid("damaged")
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [good]
     assert harness.leases.get(broken).attempts == 1
@@ -192,7 +192,7 @@ async def test_an_irrevocable_lease_is_tried_once_a_day(harness, owner):
     harness.failing.clear()
     await run_until(harness, start + 23 * 60 * MINUTE)
     assert harness.revoked == []
-    harness.clock.pass_(2 * 60 * MINUTE)
+    harness.clock.advance(2 * 60 * MINUTE)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
     assert harness.leases.count_irrevocable() == {}
@@ -237,10 +237,10 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
         intent = harness.intend(owner, pending_creation=PendingCreation(wait_seconds=20.0), ttl=60)
         await intent.begin()
         intents.append(intent.lease_id)
-        harness.clock.pass_(1)
+        harness.clock.advance(1)
         leases += [(await harness.lease(owner, ttl=60)).secret.lease_id for _ in range(10)]
-        harness.clock.pass_(1)
-    harness.clock.pass_(60)
+        harness.clock.advance(1)
+    harness.clock.advance(60)
     await harness.worker.scan_due()
     async with asyncio.timeout(20):
         await leases_are_revoked.wait()
@@ -259,10 +259,10 @@ async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner
         await harness.lease(owner, system="pg", ttl=10)
 
     async def revoke(_lease):
-        harness.clock.pass_(20)
+        harness.clock.advance(20)
 
     harness.revoke_secret = revoke
-    harness.clock.pass_(10)
+    harness.clock.advance(10)
     with capture_logs() as logs:
         await revoke_all_due(harness.worker)
     assert {log["event"] for log in logs} == {"revocation backlog: expired credentials still exist"}

@@ -42,11 +42,11 @@ async def test_task_runs_at_its_time_and_again_at_the_time_it_returns(harness):
     await schedule(harness, harness.clock() + 10)
     assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 10, abs=0.002)
     assert engine.done == []
-    harness.clock.pass_(10.01)
+    harness.clock.advance(10.01)
     harness.attach()  # another node took over
     assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 30, abs=0.002)
     assert engine.done == ["app/one"]
-    harness.clock.pass_(30.01)
+    harness.clock.advance(30.01)
     assert await revoke_all_due(harness.worker) is None
     assert engine.done == ["app/one"] * 2
     assert harness.records() == []
@@ -56,7 +56,7 @@ async def test_rescheduling_moves_a_task_and_none_deletes_it(harness):
     engine = FakeEngine(harness)
     await schedule(harness, harness.clock() + 10)
     await schedule(harness, harness.clock() + 50)
-    harness.clock.pass_(20)
+    harness.clock.advance(20)
     await revoke_all_due(harness.worker)
     assert (engine.done, len(harness.index.view.walk("when"))) == ([], 1)
     await schedule(harness, 0.0)
@@ -68,7 +68,7 @@ async def test_failed_task_backs_off_and_an_outage_counts_no_attempt(harness):
     await schedule(harness, harness.clock() + 1)
     waits = []
     for _ in range(4):
-        harness.clock.at = (await revoke_all_due(harness.worker)) + 0.01
+        harness.clock.now = (await revoke_all_due(harness.worker)) + 0.01
         waits.append(await revoke_all_due(harness.worker) - harness.clock())
         if len(waits) == 3:
             assert harness.tasks.get(KEY) == Task(at=harness.tasks.get(KEY).at, attempts=2, error="away")
@@ -107,7 +107,7 @@ async def test_unresponsive_system_delays_only_its_own_tasks(harness, monkeypatc
     assert sorted(done) == [f"quick{number}" for number in range(4)]
     resume.set()
     await revoke_all_due(harness.worker)
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert len(done) == 8
     assert harness.records() == []

@@ -24,10 +24,10 @@ async def test_sweep_revokes_expired_leases_and_returns_the_next_due_time(harnes
     second = (await harness.lease(entry, ttl=200)).secret.lease_id
     next_at = await revoke_all_due(harness.worker)
     assert next_at == pytest.approx(harness.clock() + 100, abs=0.002)
-    harness.clock.pass_(100)
+    harness.clock.advance(100)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [first]
-    harness.clock.pass_(100)
+    harness.clock.advance(100)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [first, second]
 
@@ -36,7 +36,7 @@ async def test_expired_token_revokes_its_leases_and_those_of_its_children(harnes
     _, entry = await harness.token(ttl=50)
     _, child = await harness.token(entry, ttl=5000)
     lease_ids = {(await harness.lease(owner)).secret.lease_id for owner in (entry, child)}
-    harness.clock.pass_(50)
+    harness.clock.advance(50)
     await revoke_all_due(harness.worker)
     assert set(harness.revoked) == lease_ids
     assert harness.records() == []
@@ -46,7 +46,7 @@ async def test_new_process_revokes_overdue_leases_immediately(harness):
     _, entry = await harness.token(ttl=DAY)
     for _ in range(5):
         await harness.lease(entry, ttl=10)
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     harness.attach()
     await revoke_all_due(harness.worker)
     assert len(harness.revoked) == 5
@@ -56,7 +56,7 @@ async def test_lease_becomes_irrevocable_after_six_failed_attempts(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("role does not exist")
-    harness.clock.pass_(10.002)
+    harness.clock.advance(10.002)
     delays = []
     for _ in range(20):
         next_at = await revoke_all_due(harness.worker)
@@ -64,12 +64,12 @@ async def test_lease_becomes_irrevocable_after_six_failed_attempts(harness):
         if lease.is_irrevocable:
             break
         delays.append(round(next_at - harness.clock()))
-        harness.clock.at = next_at
+        harness.clock.now = next_at
         harness.attach()  # the count is in the store, not in the process
     assert delays == [10, 20, 40, 80, 160]
     assert lease.attempts == 6
     assert "role does not exist" in lease.error
-    harness.clock.pass_(10_000)
+    harness.clock.advance(10_000)
     assert await revoke_all_due(harness.worker) is not None  # the token's own expiry
     assert harness.leases.list_irrevocable()[0].id == lease_id
 
@@ -78,10 +78,10 @@ async def test_failed_revocation_succeeds_on_retry(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("away")
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     harness.failing.clear()
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
     assert harness.leases.get(lease_id) is None
@@ -106,7 +106,7 @@ async def test_unresponsive_mount_does_not_block_the_others(harness, monkeypatch
         harness.revoked.append(lease.id)
 
     harness.revoke_secret = revoke
-    harness.clock.pass_(21)
+    harness.clock.advance(21)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(quick)
     assert len(called) == 4
@@ -166,7 +166,7 @@ async def test_worker_wakes_for_an_expiry_announced_before_its_commit(harness):
         await asyncio.sleep(0)
         await harness.lease(entry, ttl=0.05)
         await asyncio.sleep(0)
-        harness.clock.pass_(1)
+        harness.clock.advance(1)
         await done.wait()
         task.cancel()
 
@@ -198,7 +198,7 @@ async def test_tidy_runs_in_the_background_one_at_a_time(harness):
             await asyncio.sleep(0.001)
         task.cancel()
     assert harness.revoked == [lease_id]
-    harness.clock.pass_(DAY)
+    harness.clock.advance(DAY)
     await revoke_all_due(harness.worker)
     assert harness.records() == []
     assert harness.worker.start_tidy("leases")
@@ -254,7 +254,7 @@ async def test_sweep_reads_one_page_at_a_time(harness, monkeypatch):
         return original(limit, until, after)
 
     harness.index.list_due = page
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert harness.records() == []
     assert set(pages) == {17}
@@ -282,7 +282,7 @@ async def test_consecutive_expiries_are_batched_into_rounds(harness, monkeypatch
     try:
         async with asyncio.timeout(60):
             while harness.records():
-                harness.clock.pass_(0.05)
+                harness.clock.advance(0.05)
                 harness.index.notify_due()
                 await asyncio.sleep(0)
     finally:
@@ -321,7 +321,7 @@ async def compare_with_model(plan):
             if action == "lease":
                 expiries[(await harness.lease(entry, ttl=number)).secret.lease_id] = harness.clock() + number
             elif action == "pass":
-                harness.clock.pass_(number + 0.01)
+                harness.clock.advance(number + 0.01)
             elif action == "sweep":
                 await revoke_all_due(harness.worker)
                 mark_swept()
@@ -360,7 +360,7 @@ async def test_corrupt_record_does_not_block_other_expirations(harness):
         for key in (f"token/id/{broken.key}", f"token/id/{child.key}", f"lease/id/{corrupt}"):
             tx.put(key, b"\xff")
     await tx.commit()
-    harness.clock.pass_(11)
+    harness.clock.advance(11)
     next_at = await revoke_all_due(harness.worker)
     assert next_at > harness.clock() + 60
     assert harness.revoked == [good]
@@ -400,10 +400,10 @@ async def test_leases_stored_by_the_first_release_are_revoked(harness):
         while len(harness.revoked) < 2:
             await asyncio.sleep(0.001)
         assert sorted(harness.revoked) == ["db/creds/app/given-up", "db/creds/app/revoked"]
-        harness.clock.pass_(99)
+        harness.clock.advance(99)
         await harness.worker.scan_due()
         assert len(harness.revoked) == 2
-        harness.clock.pass_(1.01)
+        harness.clock.advance(1.01)
         while harness.leases.list_page("db"):
             harness.index.notify_due()
             await asyncio.sleep(0.001)

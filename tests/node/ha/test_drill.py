@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.harness.node import running_node
+from support.harness.polling import wait_until
 
 from strongroom_node.ha import drill
 from strongroom_node.ha.drill import Drills
@@ -55,12 +56,6 @@ class FakeCluster:
     async def wait_for_outcome(self):
         await wait_until(lambda: self.drills.read_latest().state != "running")
         return self.drills.read_latest()
-
-
-async def wait_until(condition):
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0.002)
 
 
 @pytest.fixture

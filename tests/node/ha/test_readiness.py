@@ -6,6 +6,7 @@ import time
 import pytest
 from support.harness.clusters.cluster import running_cluster
 from support.harness.edge import edge, message
+from support.harness.polling import wait_until
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_node.ha import readiness
@@ -48,23 +49,17 @@ async def probe_and_log(monkeypatch):
     await asyncio.gather(probe_task, return_exceptions=True)
 
 
-async def until(condition) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.001)
-
-
 @pytest.mark.parametrize("failure", ["silent", "refused"])
 async def test_probe_fails_without_a_read_index_and_recovers(probe_and_log, failure):
     probe, log = probe_and_log
-    await until(lambda: log.call_count > 3)
+    await wait_until(lambda: log.call_count > 3)
     assert not probe.is_failing
     log.rejects = failure == "refused"
     log.may_respond.clear()
-    await until(lambda: probe.is_failing)
+    await wait_until(lambda: probe.is_failing)
     log.rejects = False
     log.may_respond.set()
-    await until(lambda: not probe.is_failing)
+    await wait_until(lambda: not probe.is_failing)
 
 
 async def test_probe_fails_immediately_if_the_log_lost_acknowledged_entries(probe_and_log):
@@ -81,9 +76,9 @@ async def test_short_delay_as_in_a_failover_does_not_fail_the_probe(probe_and_lo
     for _ in range(5):
         log.may_respond.clear()
         before = log.call_count
-        await until(lambda before=before: log.call_count > before)
+        await wait_until(lambda before=before: log.call_count > before)
         log.may_respond.set()
-        await until(lambda before=before: log.call_count > before + 1)
+        await wait_until(lambda before=before: log.call_count > before + 1)
         assert not probe.is_failing
 
 
@@ -101,14 +96,14 @@ async def test_stalled_peer_delays_the_failure_of_the_probe_only_once(probe_and_
     probe, log = probe_and_log
     log.has_stalled_peer = True
     log.may_respond.clear()
-    await until(lambda: probe.is_failing)
+    await wait_until(lambda: probe.is_failing)
 
 
 async def test_own_stall_before_the_response_arrives_is_no_failure(probe_and_log):
     probe, log = probe_and_log
     log.may_respond.clear()
     before = log.call_count
-    await until(lambda: log.call_count > before)
+    await wait_until(lambda: log.call_count > before)
     time.sleep(2 * readiness.PROBE_TIMEOUT_SECONDS)
     for _ in range(4):  # the timeout fires, and the response needs a round trip
         await asyncio.sleep(0)
@@ -120,10 +115,10 @@ async def test_blocked_event_loop_does_not_fail_the_probe(probe_and_log):
     probe, log = probe_and_log
     log.may_respond.clear()
     before = log.call_count
-    await until(lambda: log.call_count > before)
+    await wait_until(lambda: log.call_count > before)
     log.may_respond.set()
     time.sleep(2 * readiness.PROBE_TIMEOUT_SECONDS)
-    await until(lambda: probe.is_failing or log.call_count > before + 1)
+    await wait_until(lambda: probe.is_failing or log.call_count > before + 1)
     assert not probe.is_failing
 
 

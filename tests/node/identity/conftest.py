@@ -1,14 +1,15 @@
 """An identity store in memory."""
 
 import pytest
-from support.harness.mounted import Clock, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import open_memory
 
 from strongroom_node.identity.store import IdentityStore
 
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
 @pytest.fixture

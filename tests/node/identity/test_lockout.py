@@ -1,7 +1,8 @@
 """User lockout."""
 
 import pytest
-from support.harness.mounted import Clock, a_mount
+from support.harness.clocks import FakeClock
+from support.harness.mounted import a_mount
 
 from strongroom_node.identity import lockout as module
 from strongroom_node.identity.lockout import LockoutRule, LoginFailures, UserLockout, count_failure
@@ -10,7 +11,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
 def build_mount(**rule):

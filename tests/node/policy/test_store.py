@@ -2,6 +2,7 @@ import asyncio
 import re
 
 import pytest
+from support.harness.clocks import FakeClock
 from support.harness.faults.pauses import pauses
 
 from strongroom_cluster.store import open_store
@@ -15,16 +16,9 @@ READ_A = 'path "a" { capabilities = ["read"] }'
 OWN = 'path "own/{{identity.entity.name}}" { capabilities = ["read"] }'
 
 
-class Clock:
-    now = 1000.0
-
-    def __call__(self):
-        return self.now
-
-
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock(1000.0)
 
 
 @pytest.fixture

@@ -1,12 +1,12 @@
 """The HA lock in Consul, against a fake agent that follows Consul's documentation."""
 
-import asyncio
 import time
 from itertools import product
 
 import pytest
 from support.fakes.consul import FakeConsul
 from support.fakes.vault import running_fake
+from support.harness.polling import wait_until
 
 from strongroom_node.registration import lock
 from strongroom_node.registration.agent import ConsulAgent
@@ -37,23 +37,17 @@ def consul(monkeypatch):
         yield fake
 
 
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.005)
-
-
 async def test_lock_has_one_holder_and_passes_on_after_a_step_down(consul):
     first, second = Contender(consul, "one"), Contender(consul, "two")
     first.lock.start()
     first.lock.start()
-    await until(lambda: first.leads)
+    await wait_until(lambda: first.leads)
     second.lock.start()
-    await until(lambda: len(consul.sessions) == 2 and any("index=" in request.path for request in consul.asked))
+    await wait_until(lambda: len(consul.sessions) == 2 and any("index=" in request.path for request in consul.asked))
     assert not second.lock.is_held
     assert consul.keys[KEY].value == b'{"holder":"one"}'
     first.leads = first.can_lead = False  # as when it steps down
-    await until(lambda: second.leads)
+    await wait_until(lambda: second.leads)
     assert not first.lock.is_held
     await second.lock.stop()
     await first.lock.stop()
@@ -63,10 +57,10 @@ async def test_lock_has_one_holder_and_passes_on_after_a_step_down(consul):
 async def test_the_key_always_has_the_flags_that_vault_requires(consul):
     first = Contender(consul, "one")
     first.lock.start()
-    await until(lambda: first.leads)
+    await wait_until(lambda: first.leads)
     assert consul.keys[KEY].flags == 3304740253564472344
     first.leads = first.can_lead = False
-    await until(lambda: not consul.keys[KEY].session)
+    await wait_until(lambda: not consul.keys[KEY].session)
     assert consul.keys[KEY].flags == 3304740253564472344
     await first.lock.stop()
 
@@ -76,9 +70,9 @@ async def test_holder_that_cannot_lead_releases_the_lock(consul, monkeypatch):
     cut_off, healthy = Contender(consul, "cut off"), Contender(consul, "well")
     cut_off.can_lead = False
     cut_off.lock.start()
-    await until(lambda: cut_off.lock.is_held)
+    await wait_until(lambda: cut_off.lock.is_held)
     healthy.lock.start()
-    await until(lambda: healthy.leads)
+    await wait_until(lambda: healthy.leads)
     for contender in (healthy, cut_off):
         await contender.lock.stop()
 
@@ -86,13 +80,13 @@ async def test_holder_that_cannot_lead_releases_the_lock(consul, monkeypatch):
 async def test_invalidated_session_is_replaced(consul):
     first = Contender(consul, "one")
     first.lock.start()
-    await until(lambda: first.leads)
+    await wait_until(lambda: first.leads)
     (old_session,) = consul.sessions
     consul.end(old_session)
     first.leads = first.can_lead = False
-    await until(lambda: consul.sessions and old_session not in consul.sessions)
+    await wait_until(lambda: consul.sessions and old_session not in consul.sessions)
     first.can_lead = True
-    await until(lambda: first.leads)
+    await wait_until(lambda: first.leads)
     await first.lock.stop()
 
 
@@ -116,10 +110,10 @@ async def test_malformed_consul_response_is_retried(consul, monkeypatch):
     monkeypatch.setattr(ConsulAgent, "_send_request", send_through_proxy)
     first, second = Contender(consul, "one"), Contender(consul, "two")
     first.lock.start()
-    await until(lambda: first.leads)
+    await wait_until(lambda: first.leads)
     second.lock.start()
-    await until(lambda: not any(responses.values()))
+    await wait_until(lambda: not any(responses.values()))
     first.leads = first.can_lead = False
-    await until(lambda: second.leads)
+    await wait_until(lambda: second.leads)
     await second.lock.stop()
     await first.lock.stop()

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 from support.suites.record_suite import EXAMPLES, NAMES, check_records, record_paths
 
 from strongroom_node.auth import registry as auth
@@ -41,7 +42,7 @@ async def mount():
     stores = []
 
     async def mounted(kind):
-        clock = Clock()
+        clock = FakeClock()
         store = await open_memory(clock)
         stores.append(store)
         if isinstance(kind, str):

@@ -1,21 +1,14 @@
 from pathlib import Path
 
 import pytest
+from support.harness.clocks import FakeClock
 
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 
 
-class Clock:
-    def __init__(self):
-        self.time = 1_700_000_000.0
-
-    def __call__(self):
-        return self.time
-
-
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
 def list_rotated_files(directory):
@@ -47,10 +40,10 @@ def test_file_is_rotated_by_size_with_a_timestamped_name(tmp_path, clock):
 def test_file_is_rotated_by_age(tmp_path, clock):
     log = LogFile(tmp_path / "vault.log", 0, 60, 0, clock)
     log.write("one\n")
-    clock.time += 59
+    clock.now += 59
     log.write("two\n")
     assert list_rotated_files(tmp_path) == []
-    clock.time += 1
+    clock.now += 1
     log.write("three\n")
     assert len(list_rotated_files(tmp_path)) == 1
     assert (tmp_path / "vault.log").read_text() == "three\n"
@@ -62,7 +55,7 @@ def test_rotation_keeps_files_max_files_and_ignores_unrelated_ones(tmp_path, clo
     (tmp_path / "vault-notes.log").write_text("mine")
     log = LogFile(tmp_path / "vault.log", 5, 0, files_max, clock)
     for number in range(6):
-        clock.time += 1
+        clock.now += 1
         log.write(f"line {number}\n")
     names = list_rotated_files(tmp_path)
     assert "vault-notes.log" in names
@@ -101,7 +94,7 @@ def test_rotation_recreates_a_file_that_was_moved(tmp_path, clock):
     log = LogFile(tmp_path / "vault.log", 0, 60, 0, clock)
     log.write("before\n")
     (tmp_path / "vault.log").rename(tmp_path / "moved")
-    clock.time += 61
+    clock.now += 61
     log.write("after\n")
     assert (log.lines_lost, (tmp_path / "vault.log").read_text()) == (0, "after\n")
     log.close()

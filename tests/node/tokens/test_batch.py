@@ -95,7 +95,7 @@ async def test_batch_token_is_created_and_looked_up_without_storage(harness):
     assert harness.records() == []
     harness.attach()
     assert harness.tokens.lookup(token) == entry
-    harness.clock.pass_(60)
+    harness.clock.advance(60)
     assert harness.tokens.lookup(token) is None
 
 
@@ -104,7 +104,7 @@ async def test_batch_token_is_invalid_once_its_parent_expires_or_is_revoked(harn
     token, _ = await harness.token(parent, type="batch", ttl=1000)
     orphan, _ = await harness.token(type="batch", ttl=1000)
     assert harness.tokens.lookup(token) is not None
-    harness.clock.pass_(100)
+    harness.clock.advance(100)
     assert harness.tokens.lookup(token) is None
     assert harness.tokens.lookup(orphan) is not None
     _, parent = await harness.token()

@@ -23,9 +23,9 @@ async def test_token_is_found_but_never_stored_in_plaintext(harness):
 
 async def test_token_is_rejected_at_its_expiry_before_any_sweep(harness):
     token, entry = await harness.token(ttl=10)
-    harness.clock.pass_(9.999)
+    harness.clock.advance(9.999)
     assert harness.tokens.lookup(token) is not None
-    harness.clock.at = entry.expire_time
+    harness.clock.now = entry.expire_time
     assert harness.tokens.lookup(token) is None
     assert harness.tokens.lookup_accessor(entry.accessor) is None
     assert harness.tokens.lookup_key(entry.key) is None
@@ -105,7 +105,7 @@ async def test_a_last_use_that_a_crash_interrupted_is_swept(harness):
     harness.attach()
     await revoke_all_due(harness.worker)
     assert harness.tokens.get_stored(entry.key) is not None
-    harness.clock.pass_(301)
+    harness.clock.advance(301)
     await revoke_all_due(harness.worker)
     assert harness.tokens.get_stored(entry.key) is None
 
@@ -146,22 +146,22 @@ async def test_the_first_root_token_has_no_lease_and_cannot_be_renewed(harness):
 
 async def test_renewal_updates_the_expiry_and_the_due_index(harness):
     token, entry = await harness.token(ttl=100)
-    harness.clock.pass_(50)
+    harness.clock.advance(50)
     renewed, _ = await harness.tokens.renew(entry, lambda _: GrantedTTL(200, harness.clock() + 200))
     assert harness.tokens.lookup(token) == renewed
     assert renewed.last_renewal == harness.clock()
     assert [due.token for due in harness.index.list_due(10)] == [entry.key]
-    harness.clock.pass_(199)
+    harness.clock.advance(199)
     await revoke_all_due(harness.worker)
     assert harness.tokens.lookup(token) is not None
-    harness.clock.pass_(1)
+    harness.clock.advance(1)
     await revoke_all_due(harness.worker)
     assert harness.records() == []
 
 
 async def test_expired_or_revoked_token_cannot_be_renewed(harness):
     _, entry = await harness.token(ttl=10)
-    harness.clock.pass_(10)
+    harness.clock.advance(10)
     with pytest.raises(BadRequest, match="lease expired"):
         await harness.tokens.renew(entry, lambda _: GrantedTTL(1, harness.clock() + 1))
     _, other = await harness.token()
@@ -174,7 +174,7 @@ async def test_expired_or_revoked_token_cannot_be_renewed(harness):
 async def test_accessor_pages_omit_expired_tokens(harness):
     accessors = {(await harness.token())[1].accessor for _ in range(7)}
     await harness.token(ttl=1)
-    harness.clock.pass_(2)
+    harness.clock.advance(2)
     listed, after = [], ""
     while True:
         page, after = harness.tokens.list_accessors(after, 3)

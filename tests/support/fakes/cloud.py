@@ -35,7 +35,7 @@ from strongroom_node.sdk.cloud import rest
 
 
 class CloudClock(InstantClock):
-    """The time of a fake cloud and its clients. A sleep advances it at once. It also serves as `mounted.Clock`."""
+    """The time of a fake cloud and its clients. A sleep advances it at once. It also serves as `FakeClock`."""
 
     def __init__(self, start=1_700_000_000.0):
         self._source = SimpleNamespace(time=start)

@@ -7,12 +7,12 @@ import asyncio
 import json
 import secrets
 import subprocess
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
 
+from support.harness.polling import wait_for
 from support.servers.server import BINARY, clean_environment, stop
 
 from strongroom_client.common.clock import Clock, SystemClock
@@ -32,13 +32,6 @@ def read(path: Path) -> str | None:
         return path.read_text()
     except (FileNotFoundError, NotADirectoryError):
         return None
-
-
-def wait_for(condition: Callable[[], object], explain: Callable[[], object] = str) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline, explain()
-        time.sleep(POLL_SECONDS)
 
 
 class Application:

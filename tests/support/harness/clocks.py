@@ -1,13 +1,21 @@
-"""Clocks for strongroom_client whose time passes only when a test says so."""
+"""Clocks that a test controls: `FakeClock` for the server, and the others for the `Clock` of the client."""
 
 import asyncio
-from collections.abc import Callable
+
+from support.harness.polling import wait_until
 
 
-async def wait_until(condition: Callable[[], object]) -> None:
-    """Wait for a condition that other tasks or processes bring about. pytest-timeout bounds the wait."""
-    while not condition():
-        await asyncio.sleep(0.005)
+class FakeClock:
+    """A callable that returns seconds, which pass only when the test advances them."""
+
+    def __init__(self, now: float = 1_700_000_000.0) -> None:
+        self.now = now
+
+    def __call__(self) -> float:
+        return self.now
+
+    def advance(self, seconds: float) -> None:
+        self.now += seconds
 
 
 class InstantClock:

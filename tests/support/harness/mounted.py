@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import msgspec
+from support.harness.clocks import FakeClock
 
 from strongroom_cluster.store import LocalStore, open_store
 from strongroom_node.core.connections import ExternalSystem, ExternalSystems
@@ -25,19 +26,6 @@ from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-
-class Clock:
-    """A manual clock in Unix seconds."""
-
-    def __init__(self, now: float = 1_700_000_000.0) -> None:
-        self.seconds = now
-
-    def __call__(self) -> float:
-        return self.seconds
-
-    def advance(self, seconds: float) -> None:
-        self.seconds += seconds
 
 
 class MadeHere:
@@ -71,7 +59,7 @@ class MadeHere:
 class System:
     """A fake of the node services that engines use."""
 
-    def __init__(self, clock: Clock, view: StorageView, mount: Mount) -> None:
+    def __init__(self, clock: FakeClock, view: StorageView, mount: Mount) -> None:
         self.now = clock
         self.namespace = ROOT_NAMESPACE
         self.view = view
@@ -141,7 +129,7 @@ class System:
         return "http://127.0.0.1:8200"
 
 
-async def open_memory(clock: Clock) -> LocalStore:
+async def open_memory(clock: FakeClock) -> LocalStore:
     """Open an unsealed in-memory store."""
     store = open_store(None, clock=clock)
     await store.start()
@@ -168,7 +156,7 @@ def a_mount(kind: str, *, is_auth: bool = False, options: dict[str, str] | None 
 class Mounted:
     """A mount of one engine type; `request` runs a request the way the pipeline does."""
 
-    def __init__(self, store: LocalStore, kind: EngineType, mount: Mount, clock: Clock) -> None:
+    def __init__(self, store: LocalStore, kind: EngineType, mount: Mount, clock: FakeClock) -> None:
         self.store, self.kind, self.mount, self.clock = store, kind, mount, clock
         self.view = store.barrier.view(mount.storage_prefix)
         self.system = System(clock, self.view, mount)

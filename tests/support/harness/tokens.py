@@ -2,6 +2,8 @@
 
 import asyncio
 
+from support.harness.clocks import FakeClock
+
 from strongroom_cluster.store import open_store
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
@@ -20,19 +22,6 @@ ROOT_KEY = bytes(range(32))
 DAY = 86400.0
 LIMITS = TTLLimits(32 * DAY, 32 * DAY)
 MOUNT = Mount(uuid="u1", path="db/", type="fake", accessor="fake_1234")
-
-
-class Clock:
-    """A manual clock in Unix seconds."""
-
-    def __init__(self, at=1_700_000_000.0):
-        self.at = at
-
-    def __call__(self):
-        return self.at
-
-    def pass_(self, seconds):
-        self.at += seconds
 
 
 class Stretches:
@@ -80,7 +69,7 @@ class TokenHarness:
 
     @classmethod
     async def open(cls):
-        clock = Clock()
+        clock = FakeClock()
         store = open_store(None, clock=clock)
         await store.start()
         await store.barrier.keyring.initialize(ROOT_KEY)
@@ -112,7 +101,7 @@ class TokenHarness:
 
     async def pause(self, seconds):
         """Sleep by advancing the clock."""
-        self.clock.pass_(seconds)
+        self.clock.advance(seconds)
         self.pauses.append(seconds)
 
     async def revoke_secret(self, lease):

@@ -5,7 +5,8 @@ import contextlib
 from pathlib import Path
 
 import pytest
-from support.harness.clocks import ManualClock, wait_until
+from support.harness.clocks import ManualClock
+from support.harness.polling import wait_until
 
 from strongroom_client import Client, NotFound, RequestRejected, approle, token
 from strongroom_client.auth import token_file, userpass

@@ -8,13 +8,13 @@ import random
 import signal
 import subprocess
 import threading
-import time
 from contextlib import contextmanager
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from support.harness.polling import wait_for
 from support.samples.certificates import Authority
-from support.servers.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, clean_environment, running_dev
+from support.servers.server import BINARY, clean_environment, running_dev
 
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.json_text import read_json
@@ -29,13 +29,6 @@ ODD_NAMES = ("-f", "config", "ends with a space ", "team/50%25 ü?#/db")
 KEY_TYPES = ("aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "ed25519", "ecdsa-p256", "ecdsa-p521", "rsa-2048")
 READ_ONLY_POLICY = 'path "*" { capabilities = ["read", "list"] }'
 PASSWORD_POLICY = 'length = 20\nrule "charset" { charset = "abcdef0123" }'
-
-
-def wait_for(condition):
-    deadline = time.monotonic() + START_SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(POLL_SECONDS)
 
 
 class API:

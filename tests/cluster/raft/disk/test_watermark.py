@@ -10,6 +10,7 @@ import pytest
 from cluster.raft.test_store import fill, read, start_cluster
 from sim.calm import calm, elected
 from support.harness.faults.torn_journal import cut
+from support.harness.polling import wait_until
 
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.disk.journal import RaftJournal
@@ -263,12 +264,12 @@ async def fill_through_leader(cluster, count: int, start: int = 0) -> RaftStore:
 @pytest.mark.integration
 @pytest.mark.parametrize("is_store_lost", [False, True])
 @pytest.mark.parametrize("loss", LOSSES)
-async def test_real_follower_recovers_from_journal_loss(cluster, until, loss: str, is_store_lost: bool) -> None:
-    await start_cluster(cluster, until)
+async def test_real_follower_recovers_from_journal_loss(cluster, loss: str, is_store_lost: bool) -> None:
+    await start_cluster(cluster)
     leader = await fill_through_leader(cluster, 60)
     name, third = (name for name, store in cluster.stores.items() if store is not leader)
     last_index = leader.log.last_index
-    await until(lambda: cluster.stores[name].applied_index >= last_index)
+    await wait_until(lambda: cluster.stores[name].applied_index >= last_index)
     await cluster.kill(name)
     directory = cluster.folder / name
     LOSSES[loss](directory)
@@ -279,7 +280,7 @@ async def test_real_follower_recovers_from_journal_loss(cluster, until, loss: st
                 await cluster.start(name)
             return
     restarted = await cluster.start(name, bootstrap=False)
-    await until(lambda: not restarted.log.lacks_acknowledged and restarted.applied_index >= last_index)
+    await wait_until(lambda: not restarted.log.lacks_acknowledged and restarted.applied_index >= last_index)
     assert await restarted.log.read_index() >= last_index
     assert read(restarted, 59) is not None
     await cluster.kill(third)
@@ -287,12 +288,12 @@ async def test_real_follower_recovers_from_journal_loss(cluster, until, loss: st
 
 
 @pytest.mark.integration
-async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_path, until) -> None:
+async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_path) -> None:
     settings = RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path, settings)
     store.bootstrap()
     await store.enter(None)
-    await until(lambda: store.log.is_active)
+    await wait_until(lambda: store.log.is_active)
     await fill(store, 20)
     await store.close()
     (tmp_path / "state").write_text(json.dumps({"boot": "another", "is_clean": False, "format": 1}))
@@ -303,13 +304,13 @@ async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_p
     for _ in range(2):  # the operator's recovery persists across restarts
         store = open_raft_store(tmp_path, settings)
         await store.enter(None)
-        await until(lambda store=store: store.log.is_active)
+        await wait_until(lambda store=store: store.log.is_active)
         await store.close()
 
 
 @pytest.mark.integration
-async def test_store_of_a_release_without_watermarks_opens(cluster, until) -> None:
-    await start_cluster(cluster, until)
+async def test_store_of_a_release_without_watermarks_opens(cluster) -> None:
+    await start_cluster(cluster)
     leader = await fill_through_leader(cluster, 10)
     name = next(name for name, store in cluster.stores.items() if store is not leader)
     await cluster.kill(name)

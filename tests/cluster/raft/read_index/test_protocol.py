@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from sim.calm import calm, elected
 from sim.world import SimNode, World
+from support.harness.polling import wait_until
 
 from strongroom_cluster.raft import messages
 
@@ -88,7 +89,7 @@ def is_current_leader(world: World, core) -> bool:
 
 
 @pytest.mark.integration
-async def test_read_does_not_join_a_read_index_request_in_flight(cluster, until) -> None:
+async def test_read_does_not_join_a_read_index_request_in_flight(cluster) -> None:
     """The later read must see writes that were acknowledged after the first request was sent."""
     for name in list(cluster.addresses):
         await cluster.start(name)
@@ -98,7 +99,7 @@ async def test_read_does_not_join_a_read_index_request_in_flight(cluster, until)
     send = standby.log.core.network.send
     standby.log.core.network.send = lambda peer, message: (sent_messages.append(message), send(peer, message))
     early = asyncio.ensure_future(standby.log.read_index())
-    await until(lambda: any(isinstance(message, messages.ReadRequest) for message in sent_messages))
+    await wait_until(lambda: any(isinstance(message, messages.ReadRequest) for message in sent_messages))
     late = asyncio.ensure_future(standby.log.read_index())
     await asyncio.gather(early, late)
     assert sum(isinstance(message, messages.ReadRequest) for message in sent_messages) == 2

@@ -9,6 +9,7 @@ from cluster.raft.test_store import fill, read, start_cluster
 from sim.calm import calm
 from sim.world import World
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 
 from strongroom_cluster.membership import (
     Members,
@@ -297,11 +298,11 @@ def write_peers_files(cluster, *names: str, **non_voters: bool) -> None:
 
 
 @pytest.mark.integration
-async def test_single_survivor_recovers_with_all_its_data(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_single_survivor_recovers_with_all_its_data(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 50)
     survivor = next(name for name, store in cluster.stores.items() if store is not leader)
-    await until(lambda: cluster.stores[survivor].applied_index == leader.applied_index)
+    await wait_until(lambda: cluster.stores[survivor].applied_index == leader.applied_index)
     for name in list(cluster.stores):
         await cluster.kill(name)
     write_peers_files(cluster, survivor)
@@ -315,27 +316,27 @@ async def test_single_survivor_recovers_with_all_its_data(cluster, until):
     assert log_entry["voters"] == survivor
     assert all(read(store, number) for number in range(50))
     await fill(store, 5, start=50)
-    await until(lambda: not (cluster.folder / survivor / "rescue").exists())
+    await wait_until(lambda: not (cluster.folder / survivor / "rescue").exists())
     assert (cluster.folder / survivor / "peers.json.applied").exists()
     await cluster.stores.pop(survivor).close()
     store = await cluster.start(survivor)
     await cluster.leader([survivor])
     new = await cluster.start("n9", bootstrap=False)
     await store.log.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
-    await until(lambda: new.applied_index == store.applied_index)
+    await wait_until(lambda: new.applied_index == store.applied_index)
     assert read(new, 54) is not None
     assert set(store.log.members.voters) == {survivor}
 
 
 @pytest.mark.integration
-async def test_two_survivors_elect_the_one_with_the_longer_log(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_two_survivors_elect_the_one_with_the_longer_log(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 20)
     names = sorted(cluster.stores, key=lambda name: cluster.stores[name] is leader)
     behind, ahead, lost = names
     await cluster.kill(behind)
     await fill(leader, 20, start=20)
-    await until(lambda: cluster.stores[ahead].applied_index == leader.applied_index)
+    await wait_until(lambda: cluster.stores[ahead].applied_index == leader.applied_index)
     await cluster.kill(ahead)
     await cluster.kill(lost)
     write_peers_files(cluster, behind, ahead)
@@ -345,15 +346,15 @@ async def test_two_survivors_elect_the_one_with_the_longer_log(cluster, until):
     assert winner is cluster.stores[ahead]
     await fill(winner, 1, start=40)
     other = cluster.stores[behind]
-    await until(lambda: other.applied_index == winner.applied_index)
+    await wait_until(lambda: other.applied_index == winner.applied_index)
     assert all(read(other, number) for number in range(41))
     assert set(other.log.members.voters) == {behind, ahead}
-    await until(lambda: not any((cluster.folder / name / "rescue").exists() for name in (behind, ahead)))
+    await wait_until(lambda: not any((cluster.folder / name / "rescue").exists() for name in (behind, ahead)))
 
 
 @pytest.mark.integration
-async def test_invalid_peers_file_prevents_startup(cluster, until):
-    leader = await start_cluster(cluster, until)
+async def test_invalid_peers_file_prevents_startup(cluster):
+    leader = await start_cluster(cluster)
     await fill(leader, 2)
     await cluster.kill("n0")
     path = cluster.folder / "n0" / "peers.json"

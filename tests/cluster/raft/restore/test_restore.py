@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.harness.polling import wait_until
 
 from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.unpack import RestoreContext, unpack_archive
@@ -79,11 +80,11 @@ async def start_cluster(cluster):
     return leader
 
 
-async def test_restore_replaces_the_state_on_every_node(cluster, until):
+async def test_restore_replaces_the_state_on_every_node(cluster):
     leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
     data = build_archive(leader)
-    await until(lambda: all(store.applied_index == leader.applied_index for store in cluster.stores.values()))
+    await wait_until(lambda: all(store.applied_index == leader.applied_index for store in cluster.stores.values()))
     assert all(get(store, "k") == b"saved" for store in cluster.stores.values())
     replacements = {name: watch_replacements(store) for name, store in cluster.stores.items()}
     await put(leader, "k", b"later")
@@ -93,7 +94,7 @@ async def test_restore_replaces_the_state_on_every_node(cluster, until):
     await stage(leader, data)
     index = await leader.log.restore(STAGE)
     assert index == leader.applied_index
-    await until(lambda: all(store.applied_index >= index for store in cluster.stores.values()))
+    await wait_until(lambda: all(store.applied_index >= index for store in cluster.stores.values()))
     for store in cluster.stores.values():
         assert get(store, "k") == b"saved"
         assert get(store, "more") is None
@@ -102,17 +103,17 @@ async def test_restore_replaces_the_state_on_every_node(cluster, until):
         assert store.log.era == 1
     assert [len(epochs) for epochs in replacements.values()] == [1, 1, 1]
     await put(leader, "k", b"after")
-    await until(lambda: all(get(store, "k") == b"after" for store in cluster.stores.values()))
+    await wait_until(lambda: all(get(store, "k") == b"after" for store in cluster.stores.values()))
     for name in list(cluster.stores):
         await cluster.stores.pop(name).close()
         restarted = await cluster.start(name)
-        await until(lambda restarted=restarted: restarted.log.leader is not None)
+        await wait_until(lambda restarted=restarted: restarted.log.leader is not None)
         assert get(restarted, "k") == b"after"
         assert get(restarted, "more") is None
     assert not cluster.failures
 
 
-async def test_node_that_was_down_receives_the_state_as_a_snapshot(cluster, until):
+async def test_node_that_was_down_receives_the_state_as_a_snapshot(cluster):
     leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
     data = build_archive(leader)
@@ -123,13 +124,13 @@ async def test_node_that_was_down_receives_the_state_as_a_snapshot(cluster, unti
     await leader.log.restore(STAGE)
     restarted = await cluster.start(offline)
     replacements = watch_replacements(restarted)
-    await until(lambda: restarted.applied_index >= leader.applied_index)
+    await wait_until(lambda: restarted.applied_index >= leader.applied_index)
     assert get(restarted, "k") == b"saved"
     assert len(replacements) == 1
     assert restarted.barrier.generation("keys") == leader.barrier.generation("keys")
 
 
-async def test_generations_increase_across_restores(cluster, until):
+async def test_generations_increase_across_restores(cluster):
     leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
     data = build_archive(leader)
@@ -187,12 +188,12 @@ async def test_writes_based_on_the_replaced_state_are_rejected(cluster):
     await leader.group.drain()
 
 
-async def test_restore_with_another_root_key_seals_every_barrier(cluster, until):
+async def test_restore_with_another_root_key_seals_every_barrier(cluster):
     leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
     data = build_archive(leader)
     for store in cluster.stores.values():
-        await until(lambda store=store: store.applied_index == leader.applied_index)
+        await wait_until(lambda store=store: store.applied_index == leader.applied_index)
         get(store, "k")
         watch_replacements(store)
     for store in cluster.stores.values():
@@ -200,19 +201,19 @@ async def test_restore_with_another_root_key_seals_every_barrier(cluster, until)
         store.barrier.keys.import_root_key(leader.barrier.keys.export_root_key(ROOT_KEY[::-1]))
     await leader.barrier.keyring.rekey(ROOT_KEY[::-1])
     for store in cluster.stores.values():
-        await until(lambda store=store: store.applied_index == leader.applied_index)
+        await wait_until(lambda store=store: store.applied_index == leader.applied_index)
         store.barrier.keys.refresh()
     await stage(leader, data)  # like a forced restore: the archive has the previous root key
     await leader.log.restore(STAGE)
-    await until(lambda: all(store.barrier.is_sealed for store in cluster.stores.values()))
+    await wait_until(lambda: all(store.barrier.is_sealed for store in cluster.stores.values()))
     assert all(get(store, "k") == b"saved" for store in cluster.stores.values())
 
 
-async def test_restore_is_rejected_on_a_follower_or_without_a_staged_state(cluster, until):
+async def test_restore_is_rejected_on_a_follower_or_without_a_staged_state(cluster):
     leader = await start_cluster(cluster)
     follower = next(store for store in cluster.stores.values() if store is not leader)
     await put(leader, "k", b"saved")
-    await until(lambda: follower.applied_index == leader.applied_index)
+    await wait_until(lambda: follower.applied_index == leader.applied_index)
     await stage(leader, build_archive(leader))
     with pytest.raises(ProposalRejected):
         await follower.log.restore(STAGE)

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 from support.fakes.scripted_http import fail, respond
-from support.harness.clocks import ManualClock, wait_until
+from support.harness.clocks import ManualClock
+from support.harness.polling import wait_until
 from support.servers.proxies import AUTO_TOKEN, CACHE, get_token, is_hit, mount_leases, running_proxy
 
 from strongroom_node.agent.proxy import lease_cache

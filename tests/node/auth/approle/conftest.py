@@ -1,7 +1,8 @@
 """An approle mount."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.approle import ENGINE
 
@@ -23,7 +24,7 @@ class Roles(Mounted):
 
 @pytest.fixture
 async def roles():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield Roles(store, ENGINE, a_mount("approle", is_auth=True), clock)
     await store.close()

@@ -1,7 +1,8 @@
 """An aws auth mount that calls a fake AWS, which verifies signatures."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 from support.servers.moto import running_moto
 
 from strongroom_node.auth.aws import ENGINE
@@ -24,7 +25,7 @@ def instance(aws):
 @pytest.fixture
 async def bare():
     """Mount the auth method without a configuration."""
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield Mounted(store, ENGINE, a_mount("aws", is_auth=True), clock)
     await store.close()

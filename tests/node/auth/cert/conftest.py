@@ -1,7 +1,8 @@
 """Fixtures for the cert auth method: a mount and a CA."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 from support.samples.certificates import Authority
 
 from strongroom_node.auth.cert import ENGINE
@@ -26,7 +27,7 @@ def authority():
 
 @pytest.fixture
 async def cert():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield CertMount(store, ENGINE, a_mount("cert", is_auth=True), clock)
     await store.close()

@@ -1,7 +1,8 @@
 """The configuration and the roles of a gcp mount."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.gcp import ENGINE
 from strongroom_node.sdk.errors import BadRequest
@@ -12,7 +13,7 @@ GCE = {"type": "gce", "bound_projects": "p"}
 
 @pytest.fixture
 async def mount():
-    store = await open_memory(clock := Clock())
+    store = await open_memory(clock := FakeClock())
     yield Mounted(store, ENGINE, a_mount("gcp", is_auth=True), clock)
     await store.close()
 

@@ -2,7 +2,8 @@
 
 import pytest
 from support.fakes.github import running_github
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.github import ENGINE
 
@@ -15,7 +16,7 @@ def github():
 
 @pytest.fixture
 async def mount(github):
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     mounted = Mounted(store, ENGINE, a_mount("github", is_auth=True), clock)
     await mounted.request("update", "config", {"organization": "acme", "base_url": github.address})

@@ -4,7 +4,8 @@ import time
 
 import pytest
 from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.jwt import ENGINE
 
@@ -55,7 +56,7 @@ class Methods(Mounted):
 @pytest.fixture
 async def mount():
     """Mount the method without a configuration. Its clock is frozen at the real time, which the provider uses."""
-    clock = Clock(time.time())
+    clock = FakeClock(time.time())
     store = await open_memory(clock)
     yield Methods(store, ENGINE, a_mount("jwt", is_auth=True), clock)
     await store.close()

@@ -2,7 +2,8 @@
 
 import pytest
 from support.fakes.kubernetes import REVIEWER, running_cluster_api
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.kubernetes import ENGINE
 
@@ -15,7 +16,7 @@ def cluster():
 
 @pytest.fixture
 async def mount(cluster):
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     mounted = Mounted(store, ENGINE, a_mount("kubernetes", is_auth=True), clock)
     await mounted.request("update", "config", {"kubernetes_host": cluster.address, "token_reviewer_jwt": REVIEWER})

@@ -2,7 +2,8 @@
 
 import pytest
 from support.fakes.radius import running_fake_radius
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.radius import ENGINE
 
@@ -20,7 +21,7 @@ class RADIUSMount(Mounted):
 
 @pytest.fixture
 async def radius():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield RADIUSMount(store, ENGINE, a_mount("radius", is_auth=True), clock)
     await store.close()

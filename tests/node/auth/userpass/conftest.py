@@ -2,7 +2,8 @@
 
 import bcrypt
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.auth.userpass import ENGINE, passwords
 
@@ -16,7 +17,7 @@ def _cheap_hashes(monkeypatch):
 
 @pytest.fixture
 async def users():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield Mounted(store, ENGINE, a_mount("userpass", is_auth=True), clock)
     await store.close()

@@ -1,7 +1,8 @@
 import asyncio
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.plugins.postgresql import PostgreSQLSession
@@ -52,7 +53,7 @@ async def test_intent_is_discarded_if_the_transaction_cannot_begin(node, monkeyp
 
 
 async def test_unparsable_stored_url_can_be_replaced():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     mounted = Mounted(store, ENGINE, a_mount("database"), clock)
     config = {"plugin_name": "mysql-database-plugin", "connection_url": "root@/app", "verify_connection": False}

@@ -1,7 +1,8 @@
 """The identity engine on an in-memory store, with two auth mounts and one secrets mount."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.identity.store import IdentityStore
@@ -13,7 +14,7 @@ KV = a_mount("kv")
 
 @pytest.fixture
 async def identity():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     mounts = {mount.accessor: mount for mount in (USERPASS, LDAP, KV)}
     kind = declare_identity_engine(IdentityStore(store.barrier, clock), mounts.get, lambda: ["userpass", "ldap"])

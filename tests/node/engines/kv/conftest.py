@@ -1,14 +1,15 @@
 """A KV mount of each version."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.engines.kv import ENGINE
 
 
 @pytest.fixture
-def clock() -> Clock:
-    return Clock()
+def clock() -> FakeClock:
+    return FakeClock()
 
 
 @pytest.fixture

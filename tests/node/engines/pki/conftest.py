@@ -1,7 +1,8 @@
 """A PKI mount on an in-memory store. Keys are EC, because generating an RSA key takes as long as 100 tests."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 from support.samples.pki import set_up_mount
 
 from strongroom_node.engines.pki import ENGINE
@@ -10,7 +11,7 @@ from strongroom_node.engines.pki import ENGINE
 @pytest.fixture
 async def pki():
     """Mount the engine without an issuer."""
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield Mounted(store, ENGINE, a_mount("pki"), clock)
     await store.close()

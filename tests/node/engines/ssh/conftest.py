@@ -1,14 +1,15 @@
 """An SSH mount on an in-memory store."""
 
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.engines.ssh import ENGINE
 
 
 @pytest.fixture
 async def ssh():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield Mounted(store, ENGINE, a_mount("ssh"), clock)
     await store.close()

@@ -12,7 +12,7 @@ SECRET = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
 @pytest.fixture
 async def code(totp, clock):
     """Set the clock to the start of a period, and return the current code."""
-    clock.seconds = 1_700_000_010.0  # a multiple of 30
+    clock.now = 1_700_000_010.0  # a multiple of 30
     await totp.request("update", "keys/k", {"key": SECRET})
     return (await totp.body("read", "code/k"))["code"]
 

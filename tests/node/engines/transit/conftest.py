@@ -1,15 +1,16 @@
 """A transit mount on an in-memory store."""
 
 import pytest
-from support.harness.mounted import Clock, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import a_mount, open_memory
 from support.harness.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE
 
 
 @pytest.fixture
-def clock() -> Clock:
-    return Clock()
+def clock() -> FakeClock:
+    return FakeClock()
 
 
 @pytest.fixture

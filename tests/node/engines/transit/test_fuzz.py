@@ -9,7 +9,8 @@ from functools import cache
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.harness.mounted import Clock, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import a_mount, open_memory
 from support.harness.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
@@ -98,7 +99,7 @@ REQUESTS = st.lists(st.one_of(*(requests_for(path) for path in ENGINE.paths)), m
 @given(REQUESTS)
 def test_arbitrary_requests_raise_only_request_errors(requests):
     async def test():
-        clock = Clock()
+        clock = FakeClock()
         store = await open_memory(clock)
         transit = Transit(store, ENGINE, a_mount("transit"), clock)
         await create_keys(transit)
@@ -151,7 +152,7 @@ def create_backups():
     """Return a backup with two versions for each key shape."""
 
     async def create():
-        clock = Clock()
+        clock = FakeClock()
         store = await open_memory(clock)
         transit = Transit(store, ENGINE, a_mount("transit"), clock)
         by_type = {}
@@ -187,7 +188,7 @@ USES = (
 
 async def restore_and_use(document):
     """Restore a backup and, if that succeeds, use the key in every way."""
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     transit = Transit(store, ENGINE, a_mount("transit"), clock)
     text = base64.b64encode(json.dumps(document).encode()).decode()

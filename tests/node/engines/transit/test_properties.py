@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.harness.mounted import Clock, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import a_mount, open_memory
 from support.harness.transit import Transit, b64
 
 from strongroom_node.engines.transit import ENGINE
@@ -22,7 +23,7 @@ EXAMPLES = settings(max_examples=40, deadline=None, suppress_health_check=[Healt
 
 @asynccontextmanager
 async def mount_transit():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     yield Transit(store, ENGINE, a_mount("transit"), clock)
     await store.close()

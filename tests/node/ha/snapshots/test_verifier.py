@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import structlog
+from support.harness.polling import wait_until
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.snapshot import (
     MARKER,
@@ -54,12 +55,6 @@ async def node(tmp_path):
 
 async def upload(node, archive, **options):
     return (await node.request("update", VERIFY, upload=Body(archive, **options))).data
-
-
-async def wait_until(condition):
-    async with asyncio.timeout(120):
-        while not condition():
-            await asyncio.sleep(0.02)
 
 
 async def test_an_upload_is_verified_without_disclosing_a_key_name_or_value(node, tmp_path, processes, monkeypatch):

@@ -5,7 +5,8 @@ import ssl
 import pytest
 import trustme
 from cryptography import x509
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 from support.samples.certificates import Authority, unknown
 
 from strongroom_node.auth.aws import ENGINE as AWS
@@ -82,7 +83,7 @@ def test_certificate_with_an_unknown_tls_feature_is_rejected():
 
 @pytest.mark.parametrize("corruption", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
 async def test_unparsable_aws_certificate_is_rejected(corruption):
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     mount = Mounted(store, AWS, a_mount("aws", is_auth=True), clock)
     encoded = encode_base64(build_corrupt_certificate(corruption).encode())

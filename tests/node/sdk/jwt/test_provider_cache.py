@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.harness.mounted import Clock
+from support.harness.clocks import FakeClock
 
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.jwt.provider_cache import (
@@ -17,7 +17,7 @@ from strongroom_node.sdk.web import WebFailed
 
 class Provider:
     def __init__(self):
-        self.clock, self.fetch_count, self.is_unreachable = Clock(), 0, False
+        self.clock, self.fetch_count, self.is_unreachable = FakeClock(), 0, False
         self.cache = ProviderCache(self.fetch, self.clock)
 
     async def fetch(self):

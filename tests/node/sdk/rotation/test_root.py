@@ -2,7 +2,8 @@
 
 import msgspec
 import pytest
-from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.clocks import FakeClock
+from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import SystemUnreachable
@@ -51,7 +52,7 @@ class NamedKeyRotation(RootRotation[Change]):
 
 @pytest.fixture
 async def rotation():
-    clock = Clock()
+    clock = FakeClock()
     store = await open_memory(clock)
     engine = Mounted(store, EngineType("cloud", "", Engine), a_mount("cloud"), clock).engine
     yield NamedKeyRotation(engine)

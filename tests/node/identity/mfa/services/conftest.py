@@ -1,14 +1,14 @@
 """A clock, and an environment that calls a fake MFA service."""
 
 import pytest
-from support.harness.mounted import Clock
+from support.harness.clocks import FakeClock
 
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment, ServiceUser
 
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
 @pytest.fixture
