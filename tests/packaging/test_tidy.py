@@ -25,8 +25,8 @@ LEFTOVERS = re.compile(
 PARAPHRASES = re.compile(r"\b(nobody|somebody|whoever|anew|under way|takes? back)\b", re.IGNORECASE)
 VAGUE_CLASS_NAMES = {"Place", "Wish", "Asked", "Answer"}
 PACKAGE_MODULES_MAX = 25
-FLAT_PACKAGES = {"commands"}
-"""Plain lists, with one file for each command."""
+FLAT_PACKAGES = {"node/strongroom_node/cli/commands", "tests/node/cli", "tests/compat", "tests/interop"}
+"""Plain lists, with one file for each command or each third-party program."""
 UNTESTED = Path(__file__).with_name("untested.txt")
 
 
@@ -65,9 +65,10 @@ def test_no_function_exceeds_the_line_limit() -> None:
 
 
 def test_no_package_exceeds_the_module_limit() -> None:
-    sizes = Counter(path.parent for _, path in modules() if path.name != "__init__.py")
+    paths = [*(path for _, path in modules()), *files("*.py", below=PROJECT / "tests")]
+    sizes = Counter(path.parent for path in paths if path.name != "__init__.py")
     crowded = {shown(package): size for package, size in sizes.items() if size > PACKAGE_MODULES_MAX}
-    assert not {package: size for package, size in crowded.items() if Path(package).name not in FLAT_PACKAGES}
+    assert not {package: size for package, size in crowded.items() if package not in FLAT_PACKAGES}
 
 
 @pytest.mark.integration
@@ -77,6 +78,22 @@ def test_source_uses_the_technical_terms() -> None:
         for _, path in modules()
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if PARAPHRASES.search(line) or (line.startswith("class ") and re.split(r"\W", line)[1] in VAGUE_CLASS_NAMES)
+    ]
+    assert not violations
+
+
+@pytest.mark.integration
+def test_test_names_and_docstrings_use_the_technical_terms() -> None:
+    """Only names and docstrings are checked, because test data may contain any word, such as the user `nobody`."""
+    violations = [
+        f"{shown(path)}: {getattr(node, 'name', 'module')}"
+        for directory in ("tests", "benchmarks", "demo")
+        for path in files("*.py", below=PROJECT / directory)
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
+        if PARAPHRASES.search(getattr(node, "name", "").replace("_", " "))
+        or PARAPHRASES.search(re.sub(r"`[^`]*`", "", ast.get_docstring(node) or ""))
+        or re.match(r"test_(what|who)_(is|has|comes|was)_", getattr(node, "name", ""))
     ]
     assert not violations
 

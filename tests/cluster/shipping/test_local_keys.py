@@ -39,6 +39,8 @@ MIXED_VIEWS = {
 def find_in_source(pattern):
     for package in ("storage", "cluster", "node"):
         for file in (ROOT / package).rglob("*.py"):
+            if "takeover" in file.relative_to(ROOT).parts:  # it names Vault's keys, and writes ours through their types
+                continue
             for match in re.findall(pattern, file.read_text()):
                 yield str(file.relative_to(ROOT)), match
 

@@ -13,7 +13,8 @@ pytestmark = pytest.mark.integration
 
 ALLOWED_MODULES = re.compile(
     r"(strongroom_client|h11|msgspec|structlog|typing_extensions)(\..*)?|strongroom_cluster(\.network(\.tcp_ports)?)?"
-    r"|strongroom_node(\.(agent|cli|config|gotemplate|hcl|process)(\..*)?|\.sdk(\.(durations|sizes))?|\.version"
+    r"|strongroom_node(\.(agent|cli|config|gotemplate|hcl|process)(\..*)?|\.version"
+    r"|\.sdk(\.(deprecation|parsing(\.(durations|sizes))?))?"
     r"|\.telemetry(\.(exposition|log|log_file|log_format|series))?)?"
 )
 """Each import is multiplied by the number of sidecars in a fleet."""

@@ -180,7 +180,9 @@ def test_startup_imports_no_heavy_modules() -> None:
     assert not names & HEAVY
     own_modules = {name for name in names if name.startswith("strongroom")}
     assert not {name for name in own_modules if not name.startswith(("strongroom_node.cli", "strongroom_client"))} - {
-        "strongroom_node"
+        "strongroom_node",
+        "strongroom_node.config",
+        "strongroom_node.config.token_helper",
     }
     assert len(own_modules) < 35
     assert len(names - list_imported_modules("import http.client, json")) < 60

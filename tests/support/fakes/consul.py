@@ -2,7 +2,7 @@
 
 Source: developer.hashicorp.com/consul, API of `agent/service`, `agent/check`, `session` and `kv`: a check that is not renewed within its
 TTL is critical; a session ends at its TTL or later, up to twice that, and its keys cannot be taken for the lock delay; a write
-without `acquire` succeeds whoever holds the lock. `tests/interop/test_consul.py` compares it with Consul 1.7.
+without `acquire` succeeds regardless of the lock. `tests/interop/test_consul.py` compares it with Consul 1.7.
 """
 
 import json

@@ -15,7 +15,7 @@ ReadCallback = Callable[[int | None], None]
 
 @dataclass(slots=True)
 class _PendingRead:
-    answer: ReadCallback
+    callback: ReadCallback
     deadline: float
     index: int = 0
     round: int = 0  # 0: not sent yet
@@ -55,7 +55,7 @@ class LeaderReads:
         queue = self._queue
         while queue and 0 < queue[0].round <= answered_round and queue[0].index <= applied_index:
             waiting = queue.popleft()
-            waiting.answer(waiting.index)
+            waiting.callback(waiting.index)
 
     def expire(self, now: float) -> None:
         """Fail the reads that are past their deadline."""
@@ -63,14 +63,14 @@ class LeaderReads:
             waiting = self._queue.popleft()
             if waiting.round == 0:
                 self._unsent -= 1
-            waiting.answer(None)
+            waiting.callback(None)
 
     def fail_all(self) -> None:
         """Fail all reads, for example because this node lost leadership."""
         queue, self._queue = self._queue, deque()
         self._unsent = 0
         for waiting in queue:
-            waiting.answer(None)
+            waiting.callback(None)
 
 
 @dataclass(slots=True)
@@ -125,24 +125,23 @@ class FollowerReads:
             ready = [waiting for waiting in self._confirmed if waiting.index <= applied_index]
             self._confirmed = [waiting for waiting in self._confirmed if waiting.index > applied_index]
             for waiting in ready:
-                waiting.answer(waiting.index)
+                waiting.callback(waiting.index)
 
     def expire(self, now: float) -> None:
         """Fail the reads that are past their deadline."""
         if self.is_idle:
             return
         late: list[_PendingRead] = []
-        for name in ("_waiting", "_asked", "_known"):
-            queue: list[_PendingRead] = getattr(self, name)
+        for queue in (self._waiting, self._in_flight, self._confirmed):
             if any(waiting.deadline <= now for waiting in queue):
                 late += [waiting for waiting in queue if waiting.deadline <= now]
-                setattr(self, name, [waiting for waiting in queue if waiting.deadline > now])
+                queue[:] = [waiting for waiting in queue if waiting.deadline > now]
         for waiting in late:
-            waiting.answer(None)
+            waiting.callback(None)
 
     def fail_all(self) -> None:
         """Fail all reads."""
         late = self._waiting + self._in_flight + self._confirmed
         self._waiting, self._in_flight, self._confirmed = [], [], []
         for waiting in late:
-            waiting.answer(None)
+            waiting.callback(None)
