@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from support.harness.browser import API, Tab, running_chromium
+from support.harness.clients.browser import API, Tab, running_chromium
 from support.samples.ui import create_sample
 from support.servers.server import running_dev
 

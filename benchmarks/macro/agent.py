@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from support.harness.agents import Application, add_leased_secret, agent_process
+from support.harness.clients.agents import Application, add_leased_secret, agent_process
 from support.harness.clusters.tls_cluster import TLSCluster, running_tls_cluster
 
 from benchmarks import processes, results

@@ -8,7 +8,7 @@ from pathlib import Path
 from statistics import median
 
 from playwright.sync_api import Browser
-from support.harness.browser import API, Tab, running_chromium
+from support.harness.clients.browser import API, Tab, running_chromium
 from support.harness.clusters.ui_cluster import running_ui_cluster, unseal_together, wait_for_new_leader
 from support.servers.server import running_dev
 

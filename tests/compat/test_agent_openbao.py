@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.harness.agents import Application, agent_process
-from support.harness.sink_recipient import Recipient
+from support.harness.clients.agents import Application, agent_process
+from support.harness.clients.sink_recipient import Recipient
 from support.samples.agent_configs import INVALID
 from support.servers.server import BINARY, running_dev
 from support.suites.agent_suite import AgentSuite

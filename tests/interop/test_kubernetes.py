@@ -7,7 +7,7 @@ import secrets
 import signal
 
 import pytest
-from support.harness.agents import Application
+from support.harness.clients.agents import Application
 from support.servers.conda import find_program
 from support.servers.injector import ANNOTATION_SETS, create_host_pod
 from support.servers.real_services import request_json, running_kubernetes

@@ -2,7 +2,7 @@
 
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
-from support.harness.agents import Application
+from support.harness.clients.agents import Application
 from support.servers.conda import find_program
 from support.servers.proxies import EXPECTED_RESULTS, run_scenario
 from support.servers.server import BINARY, running_dev

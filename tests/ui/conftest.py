@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser
 from support.fakes import notes_engine
-from support.harness.browser import API, CHROMIUM, Tab, running_chromium
+from support.harness.clients.browser import API, CHROMIUM, Tab, running_chromium
 from support.samples.ui import create_sample
 from support.servers.server import Server, running_dev
 

@@ -2,7 +2,7 @@
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from support.harness.browser import Tab, limit_cases
+from support.harness.clients.browser import Tab, limit_cases
 from support.samples.ui import MARKED_SECRET
 
 LIST_ROUTES = """async () => {

@@ -4,12 +4,12 @@ import re
 
 import pytest
 from playwright.sync_api import expect
-from support.harness.browser import API, is_full_run
+from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.ui_commands import copy_as, run_command
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.database_cluster import running_database_cluster
 from support.harness.clusters.sites import running_sites
 from support.harness.clusters.ui_cluster import running_ui_cluster, submit_share, unseal_together, wait_for_new_leader
-from support.harness.ui_commands import copy_as, run_command
 from support.servers.databases.postgres import running_postgres
 
 SCHEDULE = {"interval": "24h", "storage_type": "local", "path_prefix": "daily", "local_max_space": "1GB"}

@@ -4,8 +4,8 @@ import json
 from functools import partial
 
 import pytest
-from support.harness.browser import limit_cases, unique
-from support.harness.ui_commands import copy_as, run_command
+from support.harness.clients.browser import limit_cases, unique
+from support.harness.clients.ui_commands import copy_as, run_command
 from support.samples.ui import MARKED_SECRET
 
 # A route, and a text that both the page and the commands must show.

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 from support.fakes.authenticator import Authenticator
 from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
-from support.harness.browser import API, unique
+from support.harness.clients.browser import API, unique
 from support.harness.namespaces import EVERYTHING
 from support.servers.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
 

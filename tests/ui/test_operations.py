@@ -3,8 +3,8 @@
 import itertools
 
 from playwright.sync_api import expect
-from support.harness.browser import API, unique
-from support.harness.ui_commands import copy_as, run_command
+from support.harness.clients.browser import API, unique
+from support.harness.clients.ui_commands import copy_as, run_command
 
 METHODS = {"read": "GET", "list": "LIST", "write": "POST", "delete": "DELETE"}
 OWNERS = "sys/leases/owners/"

@@ -4,7 +4,7 @@ import json
 import random
 
 import pytest
-from support.harness.browser import API, limit_cases, unique
+from support.harness.clients.browser import API, limit_cases, unique
 
 CAPABILITIES = ("create", "read", "update", "delete", "list", "sudo")
 PATHS = (

@@ -2,7 +2,7 @@
 
 import pytest
 from playwright.sync_api import expect
-from support.harness.browser import unique
+from support.harness.clients.browser import unique
 
 MARKUP = "<img src=x onerror=alert(1)> & 100% #?"
 DESCRIBE_FOCUS = """() => {

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 import pytest
-from support.harness.browser import limit_cases, unique
+from support.harness.clients.browser import limit_cases, unique
 
 OLD_POLICY, NEW_POLICY = (f'path "{path}" {{ capabilities = ["read"] }}' for path in ("old", "new"))
 

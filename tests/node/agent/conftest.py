@@ -4,7 +4,7 @@ import io
 from urllib.parse import urlsplit
 
 import pytest
-from support.harness.agents import Application
+from support.harness.clients.agents import Application
 from support.servers.relay import Relay
 
 from strongroom_node.telemetry.log import LogSettings, ServerLog

@@ -5,7 +5,7 @@ import time
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey
-from support.harness.agents import running_agent
+from support.harness.clients.agents import running_agent
 from support.harness.clocks import ManualClock
 
 from strongroom_node.agent.config.methods import METHODS

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.harness.agents import Application, running_agent
+from support.harness.clients.agents import Application, running_agent
 
 from strongroom_node.agent import renderer
 from strongroom_node.agent.config.schema import Wait

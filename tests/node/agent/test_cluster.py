@@ -6,7 +6,7 @@ import time
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from support.harness.agents import Application, running_agent
+from support.harness.clients.agents import Application, running_agent
 from support.harness.clusters.tls_cluster import running_tls_cluster
 from support.servers.relay import Relay
 

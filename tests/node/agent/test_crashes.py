@@ -6,7 +6,7 @@ import subprocess
 import time
 
 import pytest
-from support.harness.agents import AgentProcess, agent_process
+from support.harness.clients.agents import AgentProcess, agent_process
 from support.harness.faults.tiny_disk import tiny_disks
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root to set owners and to mount")]

@@ -5,7 +5,7 @@ import time
 from collections import Counter
 
 import pytest
-from support.harness.agents import add_leased_secret, running_agent
+from support.harness.clients.agents import add_leased_secret, running_agent
 from support.harness.clocks import ManualClock
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.servers.loopback import LoopbackServer

@@ -4,7 +4,7 @@ import asyncio
 import secrets
 
 import pytest
-from support.harness.agents import Application, add_leased_secret, running_agent
+from support.harness.clients.agents import Application, add_leased_secret, running_agent
 from support.servers.proxies import is_hit, running_proxy
 
 from strongroom_client.session import Session

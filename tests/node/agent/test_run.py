@@ -6,7 +6,7 @@ import signal
 import sys
 
 import pytest
-from support.harness.agents import agent_process
+from support.harness.clients.agents import agent_process
 from support.servers.server import BINARY, free_port
 
 pytestmark = pytest.mark.integration

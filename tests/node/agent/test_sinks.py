@@ -4,8 +4,8 @@ import json
 import stat
 
 import pytest
-from support.harness.agents import running_agent
-from support.harness.sink_recipient import Recipient
+from support.harness.clients.agents import running_agent
+from support.harness.clients.sink_recipient import Recipient
 
 from strongroom_node.agent.errors import AgentFailed
 

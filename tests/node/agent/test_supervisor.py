@@ -6,7 +6,7 @@ import os
 import signal
 
 import pytest
-from support.harness.agents import running_agent
+from support.harness.clients.agents import running_agent
 from support.harness.clocks import ManualClock
 
 from strongroom_node.agent.errors import AgentFailed

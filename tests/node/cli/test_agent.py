@@ -1,7 +1,7 @@
 """`agent -check` and `agent generate-config`."""
 
 import pytest
-from support.harness.agents import Application, running_agent
+from support.harness.clients.agents import Application, running_agent
 from support.samples.agent_configs import AUTH, TEMPLATE
 
 from strongroom_node.agent.options import AgentOptions

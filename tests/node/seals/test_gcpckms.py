@@ -5,7 +5,7 @@ import time
 
 import pytest
 from support.fakes.gcp import PROJECT
-from support.harness.operator import Operator
+from support.harness.clients.operator import Operator
 from support.servers.server import running_production
 from support.suites.seal_suite import KEY, SealSuite
 

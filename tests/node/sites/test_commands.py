@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from support.harness.in_process_cli import run_command
+from support.harness.clients.in_process_cli import run_command
 from support.harness.manual import PROJECT
 
 from strongroom_node.cli.commands import replication_site

@@ -1,8 +1,8 @@
 """The `sync` commands against a node and a fake cloud."""
 
 import pytest
+from support.harness.clients.in_process_cli import run_command
 from support.harness.edge import listener_over
-from support.harness.in_process_cli import run_command
 from support.servers.server import free_port
 
 from strongroom_node.cli.commands import sync_destinations

@@ -1,6 +1,6 @@
 """The data behind the `examples` of the web UI's page registry, and behind its screenshot."""
 
-from support.harness.browser import API
+from support.harness.clients.browser import API
 
 MARKED_SECRET = "marked-s3cret-value"
 """Part of every secret value, so that tests can search for leaks."""

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from support.fakes.kubernetes import FakeCluster
-from support.harness.agents import WAIT_SECONDS_MAX, Application, read
+from support.harness.clients.agents import WAIT_SECONDS_MAX, Application, read
 from support.harness.polling import wait_for
 from support.servers.proxies import ProxyClient, get_token, is_hit
 from support.servers.server import free_port, stop

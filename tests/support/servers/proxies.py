@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from support.fakes.rabbitmq import FakeRabbitMQ
-from support.harness.agents import (
+from support.harness.clients.agents import (
     POLL_SECONDS,
     WAIT_SECONDS_MAX,
     Application,

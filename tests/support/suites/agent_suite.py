@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.harness.agents import Application, add_leased_secret, running_agent
+from support.harness.clients.agents import Application, add_leased_secret, running_agent
 
 POLL = 'template_config { static_secret_render_interval = "250ms" }'
 

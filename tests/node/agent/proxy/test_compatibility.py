@@ -1,7 +1,7 @@
 """`strongroom proxy` behaves like `bao proxy`, in front of our server and OpenBao's."""
 
 import pytest
-from support.harness.agents import Application
+from support.harness.clients.agents import Application
 from support.servers.proxies import EXPECTED_RESULTS, is_hit, run_scenario, running_proxy
 from support.servers.server import BINARY, running_dev
 

@@ -7,7 +7,7 @@ import stat
 import pytest
 import trustme
 from support.fakes.scripted_http import respond
-from support.harness.agents import running_agent
+from support.harness.clients.agents import running_agent
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 from support.servers.proxies import ProxyClient, build_listener, running_proxy

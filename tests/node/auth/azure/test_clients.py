@@ -5,8 +5,8 @@ import time
 import hvac
 import pytest
 from support.fakes.azure.tenant import ARM, SUBSCRIPTION, TENANT, running_azure
-from support.harness.agents import read, running_agent
-from support.harness.operator import Operator
+from support.harness.clients.agents import read, running_agent
+from support.harness.clients.operator import Operator
 from support.servers.server import running_dev
 
 from strongroom_client import auth

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from support.harness.operator import Operator
+from support.harness.clients.operator import Operator
 from support.servers.moto import REGION
 from support.servers.server import running_production
 

@@ -6,7 +6,7 @@ import re
 import pytest
 from structlog.testing import capture_logs
 from support.fakes.azure.tenant import TENANT
-from support.harness.operator import Operator
+from support.harness.clients.operator import Operator
 from support.servers.server import running_production
 from support.suites.seal_suite import KEY, SealSuite
 

@@ -1,7 +1,7 @@
 """Server processes with a transit seal, whose key service stops and restarts."""
 
 import pytest
-from support.harness.operator import Operator
+from support.harness.clients.operator import Operator
 from support.servers.server import START_SECONDS_MAX, ServerDidNotStart, running_production
 from support.servers.transit_server import BINARIES, running_transit_server
 

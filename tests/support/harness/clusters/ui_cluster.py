@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from playwright.sync_api import expect
-from support.harness.browser import Tab
+from support.harness.clients.browser import Tab
 from support.harness.clusters.cluster import SHAMIR, Cluster, running_cluster
 
 
