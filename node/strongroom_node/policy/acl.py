@@ -246,14 +246,14 @@ class PolicySet:
     Rules common to all callers are compiled once; only templated rules are compiled per caller.
     """
 
-    __slots__ = ("_parsed_bytes", "_shared", "is_root", "policies", "templated")
+    __slots__ = ("_effective", "_parsed_bytes", "_shared", "is_root", "policies", "templated")
 
     def __init__(self, policies: tuple[Policy, ...]) -> None:
         """Defer compilation until first use."""
-        policies = tuple(policy for policy in policies if policy.text == DENY_ALL_TEXT) or policies
         self.policies = policies
+        self._effective = tuple(policy for policy in policies if policy.text == DENY_ALL_TEXT) or policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
-        self.templated = tuple(resolved for resolved in _iter_rules(policies) if resolved[2].is_templated)
+        self.templated = tuple(resolved for resolved in _iter_rules(self._effective) if resolved[2].is_templated)
         self._shared: RuleTable | None = None
         self._parsed_bytes = _PARSED_BYTES_PER_CHARACTER * sum(len(policy.text) for policy in policies)
 
@@ -272,7 +272,7 @@ class PolicySet:
             return ROOT
         shared = self._shared
         if shared is None or (shared.expires and now >= shared.expires):
-            plain = (resolved for resolved in _iter_rules(self.policies) if not resolved[2].is_templated)
+            plain = (resolved for resolved in _iter_rules(self._effective) if not resolved[2].is_templated)
             shared = self._shared = RuleTable(plain, now)
         if not self.templated:
             return ACL(shared)

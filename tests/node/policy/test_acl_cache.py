@@ -10,6 +10,7 @@ from support.harness.node import running_node
 
 from strongroom_node.policy import acl_cache
 from strongroom_node.policy.acl_cache import ACLCache, PolicyCacheBudgets, PolicyNotCompiled, StoredPolicy
+from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.names.spelling import Spelling, fold_name
@@ -94,6 +95,18 @@ def test_acls_derived_from_one_policy_set_stay_within_their_memory_limit(kind, m
                 acl.with_spelling(Spelling(1, fold=fold_name, mount=f"m{number}/"))
 
     assert measure_retained_bytes(use_cache) < 0.6 * BUDGET_BYTES
+
+
+async def test_large_set_with_a_deny_all_policy_is_cached_until_that_policy_is_rewritten():
+    texts = {"long": build_policy("kv/N", 500), "lost": DENY_ALL_TEXT}
+    generation = [0]
+    cache = create_cache(texts, lambda: generation[0])
+    acl = await cache.precompile(("long", "lost"))
+    assert acl.capabilities("kv/7") == ["deny"]
+    assert cache.get_acl(("long", "lost"), inline=False) is acl
+    texts["lost"] = build_policy("*", 1, 'capabilities = ["deny"]')
+    generation[0] = 1
+    assert cache.get_acl(("long", "lost")).capabilities("kv/7") == ["read"]
 
 
 async def test_policy_that_changes_while_it_is_compiled_is_not_compiled_inline():
