@@ -50,6 +50,8 @@ class ProcessTracker:
         if report.failed and not getattr(report, "uses_process", False):
             self._in_process_failures.append(report.nodeid)
 
-    def pytest_sessionfinish(self) -> None:
+    def pytest_sessionfinish(self, exitstatus) -> None:
+        if exitstatus not in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}:
+            self._in_process_failures.append("the session was aborted")  # a rerun would skip the tests that never ran
         if not hasattr(self._config, "workerinput"):
             self._config.cache.set(CACHE_KEY, self._in_process_failures)
