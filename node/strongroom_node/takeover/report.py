@@ -58,7 +58,7 @@ class Report:
         self.changed = dict(islice(self.changed.items(), changed_count))
 
     def describe(self, source: SourceInfo, records: dict[str, int]) -> dict[str, Any]:
-        """Build the JSON object that the command prints and `sys/takeover` returns."""
+        """Build the JSON object that the command prints."""
         return {
             "source": {
                 "product": source.product,

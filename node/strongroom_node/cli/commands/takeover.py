@@ -151,7 +151,8 @@ Write the result, and consent to what the plan omits:
 
     $ vault operator takeover -config=server.hcl -from-snapshot=backup.snap -yes -omit=nomad/
 
-Exit codes: 0 written, 2 a plan, 1 an error. After 1 or 2, the storage is still empty.""",
+Exit codes: 0 written, 2 a plan, 1 an error. After 1 or 2, the storage is still empty,
+unless the last step of writing was interrupted.""",
     _run_takeover,
     flags=(
         FORMAT,

@@ -8,7 +8,7 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.compression import decompress
 
 _TABLES: Final = (
-    ("auth/token/", "tokens and token roles are not carried: every token ends", "sys/token/"),
+    ("auth/token/", "tokens and token roles are not carried: all tokens become invalid", "sys/token/"),
     ("sys/leases/", "leases are not carried, and will not be revoked", "sys/expire/"),
     ("sys/locked-users", "lockouts are not carried", "core/login/"),
     ("sys/mfa/", "login MFA is not carried", "sys/login-mfa/", "sys/mfa/"),
