@@ -1,6 +1,6 @@
 """Fakes of Duo, Okta and PingID for login MFA. They validate requests as the real services document it.
 
-Each is called like `sdk.web.ask`. `people` holds the response of each user's device: "yes", "no", or any other value.
+Each is a `SendRequest`. `people` holds the response of each user's device: "yes", "no", or any other value.
 """
 
 import base64

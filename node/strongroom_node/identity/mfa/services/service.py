@@ -17,7 +17,7 @@ class FactorRejected(Exception):
 
 
 class SendRequest(Protocol):
-    """A function that sends one HTTP request, such as `sdk.web.send_request`."""
+    """A function that sends one HTTP request, such as `WebClient.send_request`."""
 
     async def __call__(
         self,
