@@ -245,13 +245,14 @@ def documents():
     """Return one decoded backup for each key family."""
     import asyncio
 
-    from support.harness.mounted import Clock, a_mount, open_memory
+    from support.harness.clocks import FakeClock
+    from support.harness.mounted import a_mount, open_memory
     from support.harness.transit import Transit
 
     from strongroom_node.engines.transit import ENGINE
 
     async def create_backups():
-        clock = Clock()
+        clock = FakeClock()
         store = await open_memory(clock)
         transit = Transit(store, ENGINE, a_mount("transit"), clock)
         backups = []
