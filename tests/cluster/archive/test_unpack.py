@@ -296,3 +296,11 @@ async def test_truncated_or_modified_archive_is_not_staged(stage):
             except ArchiveInvalid:
                 continue
             assert extract_files(data) == extract_files(original)
+
+
+async def test_record_one_index_after_the_snapshot_is_rejected(stage):
+    store = await create_store()
+    records = {key: stored for key, stored in store.backend.open_read_view().items() if layout.is_archived(key)}
+    records[b"k"] = (store.applied_index + 1).to_bytes(8, "big") + b"\x00x"
+    with pytest.raises(ArchiveInvalid, match="newer than"):
+        stage.unpack(forge_archive(store, records.items()))

@@ -183,3 +183,11 @@ async def test_audited_requests_create_no_reference_cycles(audited):
         assert gc.collect() < 50
     finally:
         gc.enable()
+
+
+async def test_denied_device_request_is_not_recorded_in_a_full_spool(audited):
+    """Any caller could otherwise grow the spool beyond its limit."""
+    node, writer = audited
+    writer.fails_on = "request"
+    await node.expect_error("delete", "sys/audit/test", "hvs.guessed")
+    assert writer.entries == []

@@ -546,3 +546,19 @@ async def test_unauthenticated_path_ignores_a_token_outside_its_cidrs_or_of_a_di
     assert isinstance(await node.expect_error(*request, wrap=60.0, address="11.0.0.1"), errors.PermissionDenied)
     await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
     assert isinstance(await node.expect_error(*request, wrap=60.0, address="10.0.0.1"), errors.PermissionDenied)
+
+
+async def test_write_fails_if_its_mount_is_replaced_by_one_of_the_same_type_during_the_request(node):
+    await node.request("update", "sys/mounts/kv", type="kv")
+
+    class InterruptedBody(RecordingBody):
+        async def read(self, *, is_known):
+            await node.request("delete", "sys/mounts/kv")
+            await node.request("update", "sys/mounts/kv", type="kv")
+            return self.data
+
+    request = Request(Operation.UPDATE, "kv/a", id="r", token="root", headers={}, query={})
+    request.unread = InterruptedBody({"v": "1"})
+    with pytest.raises(errors.NotFound, match="no handler for route"):
+        await node.core.dispatcher.handle(request)
+    assert isinstance(await node.expect_error("read", "kv/a"), errors.NotFound)

@@ -4,6 +4,7 @@ import asyncio
 import json
 import socket
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
@@ -20,6 +21,7 @@ from strongroom_node.sdk.errors import (
     RedirectToActive,
     RequestError,
 )
+from strongroom_node.sdk.path import PathTable, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sites import admission, gate
 from strongroom_node.sites.messages import Pull
@@ -290,3 +292,13 @@ async def test_write_that_is_fenced_after_an_effect_is_not_redirected(pair):
     assert isinstance(site_gate.translate_fenced(request, WriteFenced()), RedirectToActive)
     request.has_effect = True
     assert "may have had an effect" in str(site_gate.translate_fenced(request, WriteFenced()))
+
+
+async def test_login_is_redirected_even_if_its_path_declares_that_any_node_can_handle_it(pair):
+    """A plugin may declare this. The secondary would then verify passwords without the primary's lockout."""
+    await pair.east.request("update", "sys/auth/userpass", type="userpass")
+    await pair.link()
+    route = pair.west.core.components.router.find("auth/userpass/login/ann")
+    route.table = PathTable([replace(path, where=Where.ANY) for path in route.table.paths])
+    error = await pair.west.expect_error("update", "auth/userpass/login/ann", password="wrong")
+    assert isinstance(error, RedirectToActive)

@@ -103,3 +103,15 @@ async def test_read_does_not_join_a_read_index_request_in_flight(cluster) -> Non
     late = asyncio.ensure_future(standby.log.read_index())
     await asyncio.gather(early, late)
     assert sum(isinstance(message, messages.ReadRequest) for message in sent_messages) == 2
+
+
+def test_node_that_is_not_a_member_gets_no_read_index() -> None:
+    world = calm()
+    leader = elected(world)
+    world.run_for(0.1)
+    replies: list[messages.Message] = []
+    send = leader.network.send
+    leader.network.send = lambda peer, message: replies.append(message) if peer == "n9" else send(peer, message)
+    leader.receive("n9", messages.ReadRequest(leader.raft.term, 1))
+    world.run_for(0.3)
+    assert [reply.read_index for reply in replies if isinstance(reply, messages.ReadReply)] == [0]
