@@ -64,7 +64,7 @@ def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
 
 
 def find_unencodable_key(value: Any, name: str = "") -> str | None:
-    """Return the key of the first string that UTF-8 cannot encode, or None if target is none."""
+    """Return the key of the first string that UTF-8 cannot encode, or None if there is none."""
     if isinstance(value, str):
         return None if is_encodable(value) else name
     if isinstance(value, dict):

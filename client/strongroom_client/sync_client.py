@@ -60,7 +60,7 @@ class SyncClient:
 
     @property
     def token(self) -> str:
-        """Return the token sent with requests, or an empty string if target is none."""
+        """Return the token sent with requests, or an empty string if there is none."""
         return self._token
 
     def with_token(self, token: str) -> "SyncClient":

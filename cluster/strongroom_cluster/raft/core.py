@@ -210,7 +210,7 @@ class RaftCore:
 
     def withdraw(self) -> None:
         """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
-        self.elections.step_down("takes no part any more")
+        self.elections.step_down("withdrawing from the cluster")
         self.transfer.end()
         self.reads.fail_all()
         self.catchup.discard_incoming()

@@ -58,7 +58,7 @@ class Reservation:
             if tx.get(key) == self.lease_id.encode():
                 tx.delete(key)
 
-    async def give_up(self, engine: Engine, name: str) -> None:
+    async def release_name(self, engine: Engine, name: str) -> None:
         """Release one name, because the external system reports an object of that name that is not ours."""
         with engine.view.transaction() as tx:
             Reservation(self.lease_id, (name,)).release(tx)

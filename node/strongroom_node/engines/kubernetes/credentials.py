@@ -139,7 +139,7 @@ async def _create_object(
         created = await engine.call(client, "make", "POST", manifest.collection, manifest.body)
     except CallRejected as error:
         if error.status == _CONFLICT:
-            await reservation.give_up(engine, manifest.path)
+            await reservation.release_name(engine, manifest.path)
         raise
     return str(created.get("metadata", {}).get("uid", ""))
 

@@ -72,7 +72,7 @@ async def _create(engine: LDAPSecretsEngine, record: ChangeRecord, reservation: 
         await apply_record(engine, "make", record, password)
     except ChangeRejected as error:
         if isinstance(record, AddRecord) and error.result.code == ResultCode.ENTRY_ALREADY_EXISTS:
-            await reservation.give_up(engine, normalize_dn(record.dn))
+            await reservation.release_name(engine, normalize_dn(record.dn))
         raise
 
 

@@ -122,6 +122,6 @@ PATHS = (
         where=Where.ANY,
         help="Hash a text as an audit device does, to find it in its log.",
     ),
-    Path("audit-chains", list=list_chains, help="List the chains of audit records, as far as the cluster knows."),
-    Path("audit-chains/{chain}", read=read_chain_anchors, help="Known links of a chain, to verify a log with."),
+    Path("audit-chains", list=list_chains, help="List the audit chains that have an anchor."),
+    Path("audit-chains/{chain}", read=read_chain_anchors, help="Read the anchors of a chain, to verify a log."),
 )
