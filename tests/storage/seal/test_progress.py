@@ -60,7 +60,7 @@ def test_unseal_completes_exactly_at_the_threshold_of_distinct_shares(shares, th
 def test_repr_hides_shares_and_keys():
     collector = ShareCollector()
     collector.add(b"very secret share")
-    progress = RekeyProgress(REKEY_PARAMETERS, "n", given=collector)
+    progress = RekeyProgress(REKEY_PARAMETERS, "n", shares=collector)
     progress.begin_verification(b"very secret new key", "v")
     generation = RootGeneration("n", otp="very secret otp", pgp_key="very secret too")
     for state in (collector, progress, generation, UnsealProgress("n", collector)):
