@@ -59,3 +59,14 @@ async def test_a_hook_that_raises_discards_the_whole_transaction(barrier):
         tx.put("ns/a/x", b"")
     assert await tx.commit() == 0
     assert barrier.whole.get("x") is None
+
+
+async def test_every_hook_runs_for_a_tenant_deletion_that_is_not_the_last_write(barrier):
+    calls = []
+    barrier.add_tenant_write_hook(lambda _tx: calls.append(1))
+    barrier.add_tenant_write_hook(lambda _tx: calls.append(2))
+    with barrier.whole.transaction() as tx:
+        tx.at(barrier.view("ns/a/")).delete("x")
+        tx.put("x", b"")
+    await tx.commit()
+    assert calls == [1, 2]

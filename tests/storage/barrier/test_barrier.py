@@ -214,3 +214,37 @@ async def test_store_replacement_hides_writes_in_flight(vault: Any) -> None:
     vault.log.fail()
     with pytest.raises(CommitUnknown):
         await tx.commit()
+
+
+async def test_transactions_wait_for_the_last_write_that_was_in_flight_during_seal(vault: Any) -> None:
+    vault.log.is_held = True
+    first = vault.barrier.submit({b"a": b"1"})
+    vault.barrier.submit({b"b": b"2"})
+    vault.barrier.seal()
+    vault.barrier.unseal(ROOT)
+    vault.log.release(1)
+    await first
+    await asyncio.sleep(0)
+    with pytest.raises(LogBusy):
+        vault.barrier.whole.transaction()
+
+
+async def test_format_is_readable_only_if_the_cluster_and_every_other_reader_read_it(vault: Any) -> None:
+    vault.barrier.add_format_check(lambda number: number <= 3)
+    vault.barrier.add_format_check(lambda number: number <= 2)
+    assert [vault.barrier.all_read(number) for number in (2, 3)] == [True, False]
+    vault.has_older_nodes = True
+    assert not vault.barrier.all_read(2)
+
+
+async def test_seal_wipes_the_root_key_the_term_keys_and_pending_root_keys(vault: Any) -> None:
+    keys = vault.barrier.keys
+    keys.expect_root_key(OTHER_ROOT)
+    secrets = [keys._root_key, keys.keyring.active.key, *keys._heirs._keys]
+    vault.barrier.seal()
+    assert [len(secret) for secret in secrets] == [0, 0, 0]
+    assert (keys.by_term, keys.by_start, keys.seal_record) == ({}, {}, None)
+
+
+async def test_prefix_of_the_root_key_is_not_the_root_key(vault: Any) -> None:
+    assert not any(vault.barrier.keys.is_root_key(key) for key in (b"", ROOT[:-1], ROOT + b"x", ROOT[:-1] + b"x"))

@@ -174,3 +174,14 @@ async def test_store_replacement_raises_if_the_root_key_does_not_match(vault: An
     vault.barrier.on_store_replaced()
     vault.barrier.unseal(ROOT)
     assert vault.barrier.view("a/").get("k") == b"1"
+
+
+async def test_old_keys_decrypt_nothing_after_a_store_with_another_root_key_is_installed(vault: Any) -> None:
+    await vault.put("k", b"1")
+    old = vault.records()
+    await vault.barrier.keyring.rekey(OTHER_ROOT)
+    vault.replace_records(old)
+    with pytest.raises(RootKeyInvalid):
+        vault.barrier.on_store_replaced()
+    with pytest.raises(NotActive):
+        vault.barrier.whole.get("k")

@@ -21,3 +21,50 @@ async def test_transaction_is_rejected_if_any_of_its_keys_is_outside_the_fence(v
     with pytest.raises(WriteFenced):
         await write_both()
     assert vault.records() == before
+
+
+@pytest.mark.parametrize(
+    ("prefixes", "key"), [((), "local/a"), ((b"local/",), "localx/a"), ((b"local/",), "x/local/a")]
+)
+async def test_fence_rejects_views_and_keys_outside_its_prefixes(vault: Any, prefixes, key) -> None:
+    vault.barrier.fence.prefixes = prefixes
+    with pytest.raises(WriteFenced):
+        vault.barrier.view(key.removesuffix("a")).transaction()
+    with pytest.raises(WriteFenced):
+        vault.barrier.submit({key.encode(): None})
+
+
+async def test_fence_rejects_plain_records_and_key_changes_outside_it(vault: Any) -> None:
+    barrier = vault.barrier
+    before = vault.records()
+    for prefixes, attempt in (
+        ((b"core/hsm/",), lambda: barrier.put_plain({"core/hsm/a": b"", "core/seal-config": b""})),
+        ((), barrier.keyring.rotate),
+        ((b"core/keyring",), barrier.keyring.rotate),
+        ((b"core/keyring",), lambda: barrier.keyring.set_rotation(barrier.keyring.rotation)),
+        ((b"core/keyring",), lambda: barrier.keyring.rekey(bytes(32), renewed={"shared/a": b""})),
+        ((b"core/keyring/",), lambda: barrier.keyring.rekey(bytes(32))),
+    ):
+        barrier.fence.prefixes = prefixes
+        with pytest.raises(WriteFenced):
+            await attempt()
+    assert vault.records() == before
+
+
+async def test_rekey_behind_a_fence_adds_no_key_term(vault: Any) -> None:
+    vault.barrier.fence.prefixes = (b"core/keyring",)
+    await vault.barrier.keyring.rekey(bytes(32))
+    assert vault.barrier.keyring.status().term == 1
+
+
+async def test_keyring_is_adopted_only_behind_a_fence_and_only_with_every_key_in_use(vault: Any) -> None:
+    barrier = vault.barrier
+    first = barrier.keys.keyring
+    await barrier.keyring.rotate()
+    extended = barrier.keys.keyring.with_new_term(bytes(32), vault.now)
+    assert not await barrier.keyring.adopt(extended)
+    barrier.fence.prefixes = (b"core/keyring",)
+    assert not await barrier.keyring.adopt(first)
+    assert not await barrier.keyring.adopt(first.with_new_term(bytes(32), vault.now))
+    assert await barrier.keyring.adopt(extended)
+    assert barrier.keyring.status().term == 3

@@ -130,3 +130,35 @@ def test_token_is_xored_with_an_otp_of_the_same_length():
 
 def test_backup_groups_shares_by_pgp_fingerprint():
     assert group_by_fingerprint(["f", "g", "f"], [b"\x01", b"\x02", b"\x03"]) == {"f": ["01", "03"], "g": ["02"]}
+
+
+def test_share_is_a_duplicate_whatever_its_position_and_whether_or_not_it_was_vouched():
+    generation = RootGeneration("n")
+    for share, is_vouched in ((b"a", False), (b"b", True), (b"c", True)):
+        generation.offer("n", share, 5, is_vouched=is_vouched)
+    for share in (b"a", b"b", b"c"):
+        for is_vouched in (False, True):
+            with pytest.raises(CeremonyRejected, match="already been provided"):
+                generation.offer("n", share, 5, is_vouched=is_vouched)
+
+
+def test_vouched_shares_survive_a_mixed_set_and_are_wiped_after_their_own():
+    progress = RekeyProgress(REKEY_PARAMETERS, "n")
+    assert progress.offer("n", b"a", 2, is_vouched=True) is None
+    assert progress.offer("n", b"forged", 2) == [b"forged", b"a"]
+    assert progress.offer("n", b"b", 2, is_vouched=True) == [b"a", b"b"]
+    assert len(progress.shares) == 0
+
+
+def test_restarted_verification_rejects_the_previous_nonce():
+    progress = RekeyProgress(REKEY_PARAMETERS, "n")
+    progress.begin_verification(b"new", "v")
+    progress.restart_verification("w")
+    for nonce in ("v", ""):
+        with pytest.raises(CeremonyRejected, match="incorrect nonce"):
+            progress.offer_verification(nonce, b"a")
+
+
+def test_root_generation_rejects_an_empty_nonce():
+    with pytest.raises(CeremonyRejected, match="incorrect nonce"):
+        RootGeneration("n").offer("", b"a", 2)

@@ -11,7 +11,14 @@ from hypothesis import strategies as st
 
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
-from strongroom_storage.seal.shares import SharePlan, check_share, combine_shares, decode_share, split_key
+from strongroom_storage.seal.shares import (
+    SharePlan,
+    check_share,
+    check_share_length,
+    combine_shares,
+    decode_share,
+    split_key,
+)
 
 
 def read_share(encoded: str) -> bytes:
@@ -106,3 +113,11 @@ def test_malformed_share_is_rejected(encoded, message):
 def test_arbitrary_text_decodes_or_raises_share_invalid(encoded):
     with contextlib.suppress(ShareInvalid):
         assert 16 <= len(read_share(encoded)) <= 33
+
+
+@pytest.mark.parametrize(("threshold", "length"), [(1, 32), (2, 33)])
+def test_share_must_have_the_exact_length_for_its_threshold(threshold, length):
+    check_share_length(bytes(length), threshold)
+    for wrong_length in (length - 1, length + 1):
+        with pytest.raises(ShareInvalid):
+            check_share_length(bytes(wrong_length), threshold)
