@@ -76,3 +76,29 @@ def test_index_gaps_repeats_and_invalid_commands_are_rejected() -> None:
     with pytest.raises(CommandInvalid):
         machine.apply(2, 1, b"nonsense")
     assert read_records(machine.backend) == before
+
+
+@pytest.mark.parametrize("index", [1, 3])
+def test_noop_entry_must_follow_the_last_entry(index) -> None:
+    machine = StateMachine(InmemBackend())
+    machine.apply_noop(1, 1)
+    with pytest.raises(ValueError, match="does not follow"):
+        machine.apply_noop(index, 1)
+
+
+@pytest.mark.parametrize(
+    ("key", "name"),
+    [
+        (b"core/auth/a", b"mounts"),
+        (b"identity/group/id/a", b"groups"),
+        (b"identity/group/parent/a", b"groups"),
+        (b"identity/entity/a", b"identity"),
+        (b"sys/quota/a", b"quota"),
+        (b"core/config/a", b"config"),
+        *((key, b"keys") for key in (b"core/keyring", b"core/seal-config", b"core/recovery-key", b"core/hsm/a")),
+    ],
+)
+def test_deletion_raises_the_generation_of_its_class(key, name) -> None:
+    machine = StateMachine(InmemBackend())
+    machine.apply(1, 1, encode_write([(b"logical/x", b"x"), (key, None)]))
+    assert machine.backend.get(b"\x00generation/" + name) == bytes(7) + b"\x01"

@@ -1,13 +1,17 @@
 """Cluster membership: its encoding in the log, and the allowed changes."""
 
+from dataclasses import replace
+
 import pytest
 
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.membership import (
     Members,
     MembershipChangeRejected,
     MembersInvalid,
     decode_members,
     encode_members,
+    find_common_format,
     require_single_change,
 )
 from strongroom_storage import codec
@@ -61,3 +65,20 @@ def test_only_single_voter_changes_are_allowed() -> None:
         require_single_change(THREE, THREE.without("a").with_voter("d"))
     with pytest.raises(MembershipChangeRejected):
         require_single_change(Members({"a": "h"}), Members())
+
+
+@pytest.mark.parametrize("field", ["generation", "format"])
+def test_change_cannot_lower_the_generation_or_the_format(field) -> None:
+    newer = replace(THREE, **{field: getattr(THREE, field) + 1})
+    require_single_change(THREE, newer)
+    with pytest.raises(MembershipChangeRejected):
+        require_single_change(newer, THREE)
+
+
+@pytest.mark.parametrize("name", ["b", "d"], ids=["voter", "learner"])
+def test_format_is_not_raised_while_a_member_is_disconnected_or_older(name) -> None:
+    others = dict.fromkeys({"b", "c", "d"} - {name}, LATEST_FORMAT)
+    assert find_common_format(THREE, "a", others) == OLDEST_FORMAT
+    assert find_common_format(THREE, "a", {**others, name: LATEST_FORMAT - 1}) == LATEST_FORMAT - 1
+    assert find_common_format(THREE, "a", {**others, name: LATEST_FORMAT}) == LATEST_FORMAT
+    assert find_common_format(replace(THREE, format=LATEST_FORMAT), "a", others) == LATEST_FORMAT

@@ -309,3 +309,32 @@ def test_join_key_is_derived_deterministically_from_the_root_key() -> None:
     root = bytes(range(32))
     assert derive_join_key(root).reveal() == derive_join_key(root).reveal()
     assert derive_join_key(root).reveal() not in {root, derive_join_key(root[::-1]).reveal()}
+
+
+def test_learner_does_not_count_toward_the_quorum_for_replacing_a_voter() -> None:
+    peers = build_peer_statuses(6.0, 3.0)
+    peers.append(replace(peers[0], node_id="learner", is_voter=False, is_leader=False))
+    with pytest.raises(JoinRejected, match="no quorum without it"):
+        joining.require_replaceable(peers, "n1")
+
+
+def test_proof_cannot_be_replayed_after_another_join(challenger: JoinChallenger) -> None:
+    challenges = [challenger.issue_challenge("n4", 100.0) for _ in range(2)]
+    for challenge in challenges:
+        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 101.0)
+    with pytest.raises(JoinRejected, match="already used"):
+        challenger.verify_proof(challenges[0], solve_challenge(KEY, challenges[0], CANDIDATE), CANDIDATE, 159.9)
+
+
+@pytest.mark.parametrize("size", [0, 31])
+def test_truncated_proof_is_rejected(challenger: JoinChallenger, size: int) -> None:
+    challenge = challenger.issue_challenge("n4", 100.0)
+    with pytest.raises(JoinRejected, match="is invalid"):
+        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE)[:size], CANDIDATE, 101.0)
+
+
+def test_valid_proof_for_an_invalid_address_is_rejected(challenger: JoinChallenger) -> None:
+    candidate = replace(CANDIDATE, address="0.0.0.0:8201")
+    challenge = challenger.issue_challenge("n4", 100.0)
+    with pytest.raises(JoinRejected, match="can dial"):
+        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, candidate), candidate, 101.0)

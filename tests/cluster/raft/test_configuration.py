@@ -5,6 +5,7 @@ import math
 import pytest
 import structlog
 from sim.calm import calm
+from sim.paused import PausedCluster
 from sim.world import World
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
@@ -95,3 +96,10 @@ async def test_node_removed_while_down_reports_its_exclusion(cluster):
     await cluster.change_members(lambda members: members.with_learner(name, cluster.addresses[name]))
     await wait_until(lambda: not removed.log.is_excluded and removed.applied_index >= leader.applied_index)
     assert [type(failure) for failure in cluster.failures] == [ConnectionAbortedError]  # the one that was killed
+
+
+def test_not_member_report_of_a_learner_does_not_count():
+    paused = PausedCluster(2, learners=1)
+    node = paused.followers[0]
+    node.receive(paused.learners[0].name, wire.NotMember())
+    assert not node.configuration.disowned_by

@@ -94,3 +94,13 @@ def test_oversized_frame_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(wire, "FRAME_BYTES_MAX", 10)
     with pytest.raises(wire.MessageInvalid, match="too large"):
         wire.decode(wire.encode(SAMPLES[0]))
+
+
+@pytest.mark.parametrize(
+    "entries",
+    [((b"\x01", 5, 3), (b"\x01", 6, 2)), ((b"\x01", 5, 2), (b"\x01", 5, 2)), ((b"\x03" + bytes(17), 5, 2),)],
+    ids=["decreasing terms", "repeated index", "long stage ID"],
+)
+def test_invalid_entry_sequence_is_rejected(entries) -> None:
+    with pytest.raises(wire.MessageInvalid):
+        wire.decode(wire.encode(wire.AppendEntries(3, 2, 4, 2, entries, 9)))

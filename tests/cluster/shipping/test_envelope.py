@@ -44,3 +44,10 @@ def test_a_third_site_cannot_claim_a_ciphertext_by_signing_it():
 def test_a_public_key_of_low_order_is_rejected():
     with pytest.raises(EnvelopeInvalid):
         EAST.seal(bytes(KEYS_BYTES), REQUEST, b"")
+
+
+def test_message_that_names_the_sender_but_is_signed_by_a_third_site_is_rejected():
+    forger = LinkKeys(OTHER_PRIVATE)
+    forger.public = EAST.public
+    with pytest.raises(EnvelopeInvalid, match="not from the other site"):
+        WEST.open(EAST.public, REQUEST, forger.seal(WEST.public, REQUEST, b"forged"))

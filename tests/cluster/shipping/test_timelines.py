@@ -68,3 +68,13 @@ def test_an_index_of_another_site_is_present_unless_it_was_lost_or_is_not_applie
     ]
     assert [index for index in (71, 80, 81) if has_write(history, applied, "b", index)] == [71, 80]
     assert not has_write(history, applied, "c", 1)
+
+
+def test_higher_number_wins_before_the_lower_cluster_id():
+    assert Timeline(2, Position("b")).supersedes(Timeline(1, Position("a")))
+    assert Timeline(2, Position("a")).supersedes(Timeline(2, Position("b")))
+
+
+def test_write_is_not_present_if_the_applied_position_is_in_the_log_of_another_site():
+    assert not has_write([FIRST], Position("b", 99), "a", 7)
+    assert not has_write([FIRST], Position("b", 99), "b", 7)

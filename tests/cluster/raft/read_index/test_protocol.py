@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from sim.calm import calm, elected
+from sim.paused import COMMAND, PausedCluster, sync
 from sim.world import SimNode, World
 from support.harness.polling import wait_until
 
@@ -115,3 +116,92 @@ def test_node_that_is_not_a_member_gets_no_read_index() -> None:
     leader.receive("n9", messages.ReadRequest(leader.raft.term, 1))
     world.run_for(0.3)
     assert [reply.read_index for reply in replies if isinstance(reply, messages.ReadReply)] == [0]
+
+
+@pytest.mark.parametrize(("voters", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2)])
+def test_read_needs_a_majority_of_voters_to_acknowledge_its_own_round_and_term(voters, needed) -> None:
+    paused = PausedCluster(voters, learners=1)
+    results = []
+    paused.leader.request_read_index(results.append)
+    number = paused.start_round(paused.leader)
+    paused.acknowledge(paused.learners[0], paused.index, number)
+    for follower in paused.followers:
+        paused.acknowledge(follower, paused.index, number - 1)
+        paused.acknowledge(follower, paused.index, number, term=paused.term - 1)
+    for follower in paused.followers[:needed]:
+        assert not results
+        paused.acknowledge(follower, paused.index, number)
+    assert results == [paused.index]
+
+
+@pytest.mark.parametrize(
+    ("voters", "is_learner", "is_immediate"), [(3, False, True), (3, True, False), (4, False, False)]
+)
+def test_read_request_skips_the_round_only_if_its_sender_and_the_leader_are_a_quorum(voters, is_learner, is_immediate):
+    paused = PausedCluster(voters, learners=1)
+    sender = paused.learners[0] if is_learner else paused.followers[0]
+    paused.leader.receive(sender.name, messages.ReadRequest(paused.term, 7))
+    assert paused.take_sent(messages.ReadReply) == [messages.ReadReply(paused.term, 7, paused.index)] * is_immediate
+
+
+def test_read_request_of_another_term_or_to_a_follower_gets_no_index() -> None:
+    paused = PausedCluster()
+    sender, follower = paused.followers
+    for core, term in ((paused.leader, paused.term - 1), (paused.leader, paused.term + 1), (follower, paused.term)):
+        core.receive(sender.name, messages.ReadRequest(term, 7))
+        assert paused.take_sent(messages.ReadReply) == [messages.ReadReply(paused.term, 7, 0)]
+
+
+def test_new_leader_serves_no_read_before_its_first_entry_is_applied() -> None:
+    paused = PausedCluster()
+    successor, voter = paused.followers
+    term, results = paused.term + 1, []
+    successor.receive(paused.leader.name, messages.TimeoutNow(paused.term))
+    successor.pump()
+    successor.receive(voter.name, messages.Vote(term))
+    assert successor.raft.is_leader
+    assert not successor.may_propose
+    successor.request_read_index(results.append)
+    number = paused.start_round(successor)
+    successor.receive(voter.name, messages.AppendResponse(term, paused.index + 1, True, number))
+    successor.receive(voter.name, messages.ReadRequest(term, 7))
+    successor.pump()
+    assert not results
+    assert not paused.take_sent(messages.ReadReply)
+
+
+def test_read_index_is_the_commit_index_and_not_the_end_of_the_log() -> None:
+    paused = PausedCluster()
+    paused.leader.propose(COMMAND, lambda _index: None)
+    sync(paused.leader)
+    paused.leader.receive(paused.followers[0].name, messages.ReadRequest(paused.term, 7))
+    assert paused.take_sent(messages.ReadReply) == [messages.ReadReply(paused.term, 7, paused.index)]
+
+
+def test_read_reply_commits_only_entries_that_were_verified_in_the_current_term() -> None:
+    paused = PausedCluster()
+    follower, other = paused.followers
+    term, index = paused.term, paused.index
+    paused.send_entries(follower, 2)
+    for reply_term, step, committed in ((term, 3, 0), (term + 1, 1, 0), (term - 1, 1, 0), (term, 1, 1)):
+        follower.receive(paused.leader.name, messages.ReadReply(reply_term, 7, index + step))
+        assert follower.raft.commit_index == index + committed
+    follower.receive(other.name, messages.AppendResponse(term + 1, 0, False, 1))
+    for reply_term in (term, term + 1):
+        follower.receive(other.name, messages.ReadReply(reply_term, 7, index + 2))
+        assert follower.raft.commit_index == index + 1
+
+
+def test_follower_read_waits_until_its_index_is_applied_and_not_only_committed() -> None:
+    paused = PausedCluster()
+    follower, results = paused.followers[0], []
+    paused.send_entries(follower, 1)
+    follower.request_read_index(results.append)
+    follower.send_read_requests()
+    (request,) = paused.take_sent(messages.ReadRequest)
+    follower.receive(paused.leader.name, messages.ReadReply(paused.term, request.number, paused.index + 1))
+    follower.pump()
+    assert not results
+    sync(follower)
+    follower.pump()
+    assert results == [paused.index + 1]

@@ -115,3 +115,21 @@ def test_connection_rejections_are_counted_and_their_logging_is_rate_limited() -
     assert sum(rejections.count_rejection(5.0) for _ in range(100)) == 10
     assert rejections.count_rejection(15.1)
     assert rejections.count == 101
+
+
+def test_leader_read_without_a_round_is_not_completed() -> None:
+    reads, results = LeaderReads(), []
+    reads.add(results.append, 10)
+    reads.complete_ready(99, 99)
+    assert not results
+
+
+def test_follower_read_is_not_completed_by_the_reply_to_an_earlier_request() -> None:
+    reads, early, late = FollowerReads(100), [], []
+    reads.add(early.append, 10)
+    number = reads.next_request_number(0, 1)
+    reads.add(late.append, 10)
+    reads.on_read_reply(number + 1, 4)
+    reads.on_read_reply(number, 5)
+    reads.complete_ready(99)
+    assert (early, late) == ([5], [])

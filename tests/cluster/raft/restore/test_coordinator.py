@@ -6,6 +6,7 @@ import msgpack
 import pytest
 from sim.calm import calm
 from sim.history import Violation
+from sim.paused import PausedCluster
 from sim.world import World, plan_for
 
 from strongroom_cluster.errors import ProposalRejected
@@ -332,3 +333,49 @@ def test_simulator_detects_log_replication_across_a_restore(monkeypatch: pytest.
 
     monkeypatch.setattr(RaftJournal, "evict_before_restore", restored_at)
     assert is_violated(100)
+
+
+def acknowledge_stage(paused: PausedCluster, core, stage: bytes = STAGE, term_step: int = 0) -> None:
+    paused.leader.receive(core.name, wire.StageAck(paused.term + term_step, stage, 0, True, False, 1))
+    paused.leader.pump()
+
+
+def start_paused_restore(paused: PausedCluster) -> RestoreRequest:
+    """Start a restore on a leader that has no connections, so that it waits for no straggler."""
+    for core in (*paused.followers, *paused.learners):
+        paused.leader.on_disconnected(core.name)
+    return RestoreRequest(paused.world, paused.world.nodes[paused.leader.name])
+
+
+@pytest.mark.parametrize(("voters", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2)])
+def test_restore_is_appended_once_a_majority_of_voters_has_staged_this_state_in_this_term(voters, needed) -> None:
+    paused = PausedCluster(voters, learners=1)
+    restore = start_paused_restore(paused)
+    acknowledge_stage(paused, paused.learners[0])
+    for follower in paused.followers:
+        acknowledge_stage(paused, follower, stage=STAGE[::-1])
+        acknowledge_stage(paused, follower, term_step=-1)
+    for follower in paused.followers[:needed]:
+        assert not restore.index
+        acknowledge_stage(paused, follower)
+    assert restore.index == paused.index + 1
+    for follower in paused.followers:
+        assert paused.leader.restoration.may_send(follower.name, restore.index) == (
+            follower in paused.followers[:needed]
+        )
+
+
+@pytest.mark.parametrize("is_disconnected", [True, False])
+def test_node_that_disconnects_or_loses_its_staged_state_no_longer_counts(is_disconnected) -> None:
+    paused = PausedCluster(5)
+    first, second, third, _ = paused.followers
+    restore = start_paused_restore(paused)
+    acknowledge_stage(paused, first)
+    if is_disconnected:
+        paused.leader.on_disconnected(first.name)
+    else:
+        paused.leader.receive(first.name, wire.StageAck(paused.term, STAGE, 0, False, False, 1))
+    acknowledge_stage(paused, second)
+    assert not restore.index
+    acknowledge_stage(paused, third)
+    assert restore.index

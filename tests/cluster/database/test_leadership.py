@@ -1,0 +1,88 @@
+"""The outcome of an append that the database rejects or does not respond to."""
+
+import asyncio
+
+import pytest
+
+from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.leadership import LeaderLease
+from strongroom_cluster.database.port import DatabaseUnreachable, EntryStatus
+from strongroom_cluster.errors import ProposalTimedOut
+
+TERM = 7
+
+
+class FakeDatabase:
+    """A connector and its session. If `entry` is set, an append gets no response and the log then holds that entry."""
+
+    is_open = True
+
+    def __init__(self, entry=None):
+        self.audible = asyncio.Event()
+        self.audible.set()
+        self.term = TERM - 1
+        self.entry = entry
+
+    async def open(self):
+        return self
+
+    def terminate(self):
+        pass
+
+    async def take_leadership(self, term, _address):
+        return await self.raise_term(term)
+
+    async def raise_term(self, term):
+        if term != self.term:
+            return 0
+        self.term += 1
+        return self.term
+
+    async def renew(self, term):
+        return term == self.term
+
+    async def append(self, term, _first, _entries):
+        if self.entry is not None:
+            raise DatabaseUnreachable("no response")
+        return term == self.term
+
+    async def find_entry(self, _index):
+        return self.entry
+
+
+async def acquire_lease(database):
+    lease = LeaderLease(database, "a", "a:1")
+    assert await lease.acquire(LeaderRow(TERM - 1, "", "", 0.0, False, 0))
+    return lease
+
+
+@pytest.mark.parametrize(("entry_term", "expected"), [(TERM, TERM), (TERM - 1, 0), (TERM + 1, 0), (None, 0)])
+async def test_interrupted_append_is_committed_only_if_the_entry_has_its_term(entry_term, expected):
+    lease = await acquire_lease(FakeDatabase(EntryStatus(entry_term, False)))
+    assert await lease.append(1, [b"x"]) == expected
+    assert (lease.term, lease.since) == (TERM + 1, TERM)  # the old session is fenced
+
+
+async def test_outcome_of_an_interrupted_append_is_unknown_only_if_the_entry_is_compacted():
+    lease = await acquire_lease(FakeDatabase(EntryStatus(TERM, True)))
+    assert await lease.append(1, [b"x"]) == TERM
+    lease = await acquire_lease(FakeDatabase(EntryStatus(None, True)))
+    with pytest.raises(ProposalTimedOut):
+        await lease.append(1, [b"x"])
+
+
+@pytest.mark.parametrize("entry", [None, EntryStatus(None, False)], ids=["rejected", "interrupted"])
+async def test_append_after_a_takeover_fails_and_ends_the_leadership(entry):
+    database = FakeDatabase(entry)
+    lease = await acquire_lease(database)
+    database.term += 1
+    assert await lease.append(1, [b"x"]) == 0
+    assert (lease.term, lease.since) == (0, 0)
+
+
+async def test_renewal_after_a_takeover_ends_the_leadership():
+    database = FakeDatabase()
+    lease = await acquire_lease(database)
+    database.term += 1
+    await lease.renew()
+    assert lease.term == 0
