@@ -57,3 +57,9 @@ async def test_invalid_link_report_is_rejected(node, payload):
         await node.core.auditing.anchors.handle_peer_links("n", payload)
     assert not node.core.auditing.anchors.list_chains()
     assert not node.core.auditing.anchors.list_anchors("../devices")
+
+
+async def test_report_with_one_invalid_link_stores_none(node):
+    with pytest.raises(BadRequest):
+        await node.core.auditing.anchors.store_links("n", [build_link(1), build_link(1, chain=CHAIN + "/x")])
+    assert not node.core.auditing.anchors.list_chains()

@@ -9,6 +9,8 @@ from support.harness.node import running_node
 
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.sdk import errors
+from strongroom_node.sdk.engine import Engine, EngineType, SecretType
+from strongroom_node.sdk.path import Path, Where
 from strongroom_storage.write_future import WriteFuture
 
 
@@ -191,3 +193,56 @@ async def test_denied_device_request_is_not_recorded_in_a_full_spool(audited):
     writer.fails_on = "request"
     await node.expect_error("delete", "sys/audit/test", "hvs.guessed")
     assert writer.entries == []
+
+
+@pytest.mark.parametrize(
+    ("where", "secrets"), [(Where.ACTIVE, ()), (Where.USUAL, (SecretType("creds", None),))], ids=["active", "leasing"]
+)
+async def test_read_with_side_effects_is_not_executed_unless_it_is_recorded(audited, where, secrets):
+    node, writer = audited
+    calls = []
+
+    async def issue(engine, request):
+        calls.append(request.path)
+
+    paths = (Path("creds", read=issue, where=where),)
+    node.core.components.plugins.register(EngineType(name="e", summary="", create=Engine, paths=paths, secrets=secrets))
+    await node.request("update", "sys/mounts/e", type="e")
+    writer.fails_on = "request"
+    assert "was not executed" in (await node.expect_error("read", "e/creds")).messages[0]
+    assert not calls
+
+
+async def test_path_that_only_starts_like_the_device_path_is_not_recorded_in_a_full_spool(audited):
+    node, writer = audited
+    writer.fails_on = "request"
+    assert isinstance(await node.expect_error("update", "sys/audit-hash/test", input="x"), errors.Internal)
+    assert writer.entries == []
+
+
+async def test_slow_read_is_withheld_if_only_its_earlier_request_entry_was_lost(audited):
+    node, writer = audited
+
+    async def read_slowly(engine, request):
+        await asyncio.sleep(0)
+        writer.fails_on = ""
+
+    paths = (Path("x", read=read_slowly),)
+    node.core.components.plugins.register(EngineType(name="e", summary="", create=Engine, paths=paths))
+    await node.request("update", "sys/mounts/e", type="e")
+    writer.fails_on = "request"
+    assert "is withheld" in (await node.expect_error("read", "e/x")).messages[0]
+
+
+async def test_unexpected_exception_is_recorded_without_its_message(audited):
+    node, writer = audited
+
+    async def fail(engine, request):
+        raise ValueError("hunter2")
+
+    paths = (Path("x", read=fail),)
+    node.core.components.plugins.register(EngineType(name="e", summary="", create=Engine, paths=paths))
+    await node.request("update", "sys/mounts/e", type="e")
+    with pytest.raises(ValueError, match="hunter2"):
+        await node.request("read", "e/x")
+    assert writer.summaries[-1] == ("response", "e/x", "ValueError")

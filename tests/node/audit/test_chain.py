@@ -98,3 +98,22 @@ def test_line_that_is_not_a_record_is_a_fault(line):
 
 def test_verification_stops_at_the_fault_limit():
     assert len(find_faults([b"x\n"] * 10_000)) == chain.FAULTS_MAX
+
+
+def test_log_that_lacks_only_the_last_anchored_record_is_truncated():
+    assert "record 12 of chain" in find_faults(LOG[:11])[0].what
+
+
+def test_replaced_record_between_anchors_is_detected_by_its_successor():
+    forged, _ = build_log(1, ChainLink(6, LINKS[6]), "forged")
+    faults = find_faults([*LOG[:6], *forged, *LOG[7:]])
+    assert [fault.what for fault in faults] == ["record 8 does not follow the one before"]
+
+
+def test_first_record_of_a_chain_must_follow_the_initial_hash():
+    lines, links = build_log(2, ChainLink(0, "1" * 64))
+    assert [fault.what for fault in find_faults(lines, links)] == ["record 1 does not follow the one before"]
+
+
+def test_records_after_the_last_anchor_are_not_reported_as_proved():
+    assert chain.verify_lines(LOG, lambda _: {4: LINKS[4]}, PREFIX).runs[ID].proved == 4

@@ -4,6 +4,8 @@ import asyncio
 
 from support.fakes.scripted_auth import log_in, mount_scripted
 
+from strongroom_node.sdk.errors import PermissionDenied
+
 
 async def create_external_group(node, accessor, name):
     response = await node.request("update", "identity/group", name=name, type="external", policies=[f"p-{name}"])
@@ -55,3 +57,12 @@ async def test_concurrent_first_logins_create_one_entity(node):
     await mount_scripted(node)
     logins = await asyncio.gather(*(log_in(node, alias="ann") for _ in range(8)))
     assert len({login.entity_id for login in logins}) == 1
+
+
+async def test_disabled_entity_cannot_log_in(node):
+    await mount_scripted(node)
+    entity_id = (await log_in(node, alias="ann")).entity_id
+    await node.request("update", f"identity/entity/id/{entity_id}", disabled=True)
+    assert isinstance(
+        await node.expect_error("update", "auth/scripted/login", "", login={"alias": "ann"}), PermissionDenied
+    )

@@ -562,3 +562,55 @@ async def test_write_fails_if_its_mount_is_replaced_by_one_of_the_same_type_duri
     with pytest.raises(errors.NotFound, match="no handler for route"):
         await node.core.dispatcher.handle(request)
     assert isinstance(await node.expect_error("read", "kv/a"), errors.NotFound)
+
+
+async def test_sudo_alone_does_not_replace_the_capability(node):
+    await node.policy("s", 'path "sys/rotate" { capabilities = ["read", "sudo"] }')
+    assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("s")), errors.PolicyDenied)
+
+
+async def test_max_wrapping_ttl_denies_a_request_that_is_not_wrapped(node):
+    await node.policy("p", 'path "sys/mounts" { capabilities = ["read"] max_wrapping_ttl = 60 }')
+    token = await node.token("p")
+    assert (await node.request("read", "sys/mounts", token, wrap=60.0)).wrap_info
+    for ttl in (0.0, 61.0):
+        assert isinstance(await node.expect_error("read", "sys/mounts", token, wrap=ttl), errors.PolicyDenied)
+
+
+async def test_token_is_deleted_after_a_denied_last_use(node):
+    tokens = node.core.components.barrier.view("token/id/")
+    before = tokens.walk()
+    await node.expect_error("read", "sys/mounts", await node.token("none", num_uses=1))
+    assert tokens.walk() == before
+
+
+async def mount_responding(node, response, **declaration):
+    """Mount an engine at `e/` whose path `x` returns `response`."""
+
+    async def respond(engine, request):
+        return response
+
+    paths = (Path("x", read=respond, update=respond, **declaration),)
+    node.core.components.plugins.register(EngineType(name="fixed", summary="", create=Engine, paths=paths))
+    await node.request("update", "sys/mounts/e", type="fixed")
+
+
+async def test_secret_without_a_lease_is_not_returned(node):
+    await mount_responding(node, Response(data={"password": "p"}, secret=Secret(kind="creds", internal={})))
+    assert isinstance(await node.expect_error("read", "e/x"), errors.Internal)
+
+
+async def test_response_is_wrapped_if_only_its_engine_requires_it(node):
+    await mount_responding(node, Response(data={"password": "p"}, wrap_ttl=30.0))
+    response = await node.request("read", "e/x")
+    assert (response.data, response.wrap_info.ttl) == (None, 30)
+
+
+async def test_body_one_byte_above_the_limit_of_its_path_is_not_decoded(node):
+    await mount_responding(node, Response(data={}), body_bytes_max=8)
+    fitting, large = (Request(Operation.UPDATE, "e/x", token="root", body=b" " * size) for size in (8, 9))
+    body = fitting.unread = large.unread = RecordingBody({})
+    await node.core.dispatcher.handle(fitting)
+    with pytest.raises(errors.RequestTooLarge):
+        await node.core.dispatcher.handle(large)
+    assert body.read_as == [True]

@@ -250,3 +250,25 @@ async def test_pre_encoded_data_can_be_wrapped(node):
     await node.core.dispatcher.handle(request)
     info = (await node.request("read", "one/k", wrap=30.0)).wrap_info
     assert parse_body(await node.request("update", "sys/wrapping/unwrap", token=info.token))["data"] == {"v": "1"}
+
+
+async def test_wrapping_token_in_the_body_is_unwrapped_rather_than_the_one_in_the_header(node):
+    header, body = await wrap_data(node, v="header"), await wrap_data(node, v="body")
+    response = await node.request("update", "sys/wrapping/unwrap", header.token, token=body.token)
+    assert parse_body(response)["data"] == {"v": "body"}
+    assert await expect_bad_request(node, "sys/wrapping/unwrap", token=body.token) == INVALID_TOKEN
+
+
+async def test_only_one_of_concurrent_rewraps_succeeds(node):
+    info = await wrap_data(node)
+    rewraps = [node.request("update", "sys/wrapping/rewrap", token=info.token) for _ in range(3)]
+    results = await asyncio.gather(*rewraps, return_exceptions=True)
+    assert sum(isinstance(result, errors.BadRequest) for result in results) == 2
+
+
+async def test_cubbyhole_of_an_ordinary_token_cannot_pose_as_a_wrapped_response(node):
+    token = await create_token(node)
+    await node.request("update", "cubbyhole/response", token, response="{}")
+    await node.request("update", "cubbyhole/wrapinfo", token, creation_time=1, creation_ttl=1, creation_path="x")
+    for path in ("lookup", "unwrap", "rewrap"):
+        assert await expect_bad_request(node, f"sys/wrapping/{path}", token=token) == INVALID_TOKEN

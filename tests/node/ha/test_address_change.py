@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.ha.address_change import find_address_conflicts
 from strongroom_node.ha.cluster import RaftCluster
@@ -70,3 +71,28 @@ def test_address_conflicts_are_reported() -> None:
         ("cluster_addr", "https://b", "n2"),
     ]
     assert find_address_conflicts(build_own_record("", "", "1"), {"n1": build_own_record("", "", "1")}) == []
+
+
+@pytest.mark.parametrize(
+    ("advertised", "address"), [(b"https://127.0.0.1:3", "127.0.0.1:3"), (b"https://127.0.0.1:5", "127.0.0.1:5")]
+)
+async def test_member_that_responds_at_its_old_address_moves_only_if_it_confirms_the_new_one(
+    cluster, monkeypatch, advertised, address
+) -> None:
+    async def respond(_peering, _node_id, queried_address, *_message):
+        assert queried_address == "127.0.0.1:3"
+        return ForwardedResponse({}, advertised)
+
+    monkeypatch.setattr(type(cluster.store.peering), "forward", respond)
+    await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1"))
+    assert cluster.log.members.learners == {"n1": address}
+
+
+async def test_member_cannot_take_the_address_at_which_another_member_responds(cluster, monkeypatch) -> None:
+    async def respond(*_message):
+        return ForwardedResponse({}, b"https://127.0.0.1:6")
+
+    monkeypatch.setattr(type(cluster.store.peering), "forward", respond)
+    await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
+    await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
+    assert cluster.log.members.learners == {"n1": "127.0.0.1:3", "n2": "127.0.0.1:6"}

@@ -517,3 +517,94 @@ async def test_outcome_header_is_rejected_only_if_the_request_had_no_effect(is_a
     (error,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
     response = build_exception_response(error, has_effect=harness.last_request.has_effect)
     assert response.headers["X-Strongroom-Outcome"] == outcome
+
+
+# --- single conditions of freshness
+
+
+@pytest.mark.parametrize("operation", ["read", "header", "list", "scan", "help", "update"])
+async def test_standby_without_a_read_index_runs_nothing(monkeypatch, operation) -> None:
+    monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.0)
+    harness = GatewayHarness()
+    harness.where, harness.is_cut_off = Where.ANY, True
+    with pytest.raises(Unavailable, match="majority"):
+        await harness.request(operation)
+    assert harness.events == ["read index"]
+
+
+@pytest.mark.parametrize("is_active", [False, True])
+@pytest.mark.parametrize("where", [Where.USUAL, Where.ANY, Where.ACTIVE, Where.OWN])
+async def test_read_across_a_restore_is_rejected_unless_it_is_node_local(is_active, where) -> None:
+    harness = GatewayHarness(is_active=is_active)
+
+    async def restore(request):
+        request.declaration = Path("x", where=where)
+        harness.era += 1
+
+    harness.run = restore
+    (result,) = await asyncio.gather(harness.request(), return_exceptions=True)
+    assert result is None if where is Where.OWN else "snapshot was restored" in str(result)
+
+
+@pytest.mark.parametrize("where", [Where.USUAL, Where.ANY, Where.ACTIVE])
+async def test_update_on_a_deposed_node_is_repeated_only_if_any_node_may_serve_it(monkeypatch, where) -> None:
+    monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 60.0)
+    harness = GatewayHarness(is_active=True)
+    harness.where = where
+
+    async def depose(request):
+        request.declaration = Path("x", where=where)
+        harness.active_term = 0
+
+    harness.run = depose
+    (result,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
+    assert isinstance(result, Unavailable) == (where is not Where.ANY)
+    assert harness.events == ["run", "prove", *(["read index", "run"] if where is Where.ANY else [])]
+
+
+async def test_response_is_discarded_if_the_node_was_elected_again_during_the_request() -> None:
+    harness = GatewayHarness(is_active=True)
+
+    async def win_later_term(request):
+        harness.active_term += 2
+
+    harness.run = win_later_term
+    with pytest.raises(Unavailable, match="another node became active"):
+        await harness.request("update")
+
+
+@pytest.mark.parametrize("error", [None, BadRequest("already exists")])
+async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_leadership_check(error) -> None:
+    harness = GatewayHarness(is_active=True)
+    harness.confirm_leadership = lambda _term: None
+
+    async def read_lost_write(request):
+        write_future = WriteFuture()
+        CURRENT_WRITES.get().record_visible_writes(write_future)
+        write_future.fail(CommitUnknown("lost"))
+        if error is not None:
+            raise error
+
+    harness.run = read_lost_write
+    with pytest.raises(ForwardRejected):
+        await harness.gateway.handle_forwarded(Request(Operation.READ, "x"))
+
+
+async def test_forwarded_request_runs_in_the_term_that_its_sender_named_and_never_on_a_standby() -> None:
+    request = Request(Operation.READ, "x", id="r", lead=3)
+    assert (await GatewayHarness(is_active=True).gateway.handle_forwarded(request)).data == {"path": "x"}
+    with pytest.raises(ForwardRejected):
+        await GatewayHarness().gateway.handle_forwarded(Request(Operation.READ, "x"))
+
+
+async def test_required_index_also_applies_on_the_active_node() -> None:
+    harness = GatewayHarness(is_active=True)
+    with pytest.raises(PreconditionFailed):
+        await harness.request(**{INDEX_HEADER: format_index_header("c", 6)})
+    assert "run" not in harness.events
+
+
+async def test_standby_that_has_exactly_the_required_index_does_not_forward() -> None:
+    harness = GatewayHarness()
+    await harness.request(**{INDEX_HEADER: format_index_header("c", 5), INCONSISTENT_HEADER: "forward-active-node"})
+    assert harness.events == ["read index", "run"]

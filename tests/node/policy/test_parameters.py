@@ -106,3 +106,40 @@ def test_request_that_needs_too_many_comparisons_is_denied(kind):
     assert is_allowed("policies", ["dev"] * 50, **{kind: patterns})
     assert not is_allowed("policies", ["dev"] * 1000, **{kind: patterns})
     assert not is_allowed("role", "dev" * 40_000, **{kind: patterns})
+
+
+@pytest.mark.parametrize(
+    ("data", "allowed", "denied", "required", "violation"),
+    [
+        ({"a": 1}, {}, {}, ("a", "b"), ("required_parameters", "b")),
+        ({"a": 1, "b": 1}, {"a": ()}, {}, (), ("allowed_parameters", "b")),
+        ({"a": 1, "B": 1}, {}, {"b": ()}, (), ("denied_parameters", "B")),
+        ({"a": 1}, {"a": ()}, {"a": (1,)}, (), ("denied_parameters", "a")),
+        ({"a": 1}, {"a": ()}, {"a": (2,), "*": ()}, (), ("denied_parameters", "a")),
+        ({"a": 1}, {"a": (2,), "*": ()}, {}, (), ("allowed_parameters", "a")),
+        ({"a": 2}, {}, {"a": (1, 2)}, (), ("denied_parameters", "a")),
+        ({"role": None}, {}, {"role": ("",)}, (), ("denied_parameters", "role")),
+    ],
+)
+def test_one_offending_parameter_denies_the_request(data, allowed, denied, required, violation):
+    assert find_violation(data, allowed, denied, required, FIELDS) == violation
+
+
+@pytest.mark.parametrize(
+    ("pattern", "value"),
+    [
+        ("dev*", "x-dev"),
+        ("*dev", "dev-x"),
+        ("dev", "dev-x"),
+        ("*", "dev"),
+        (["a"], ["a", "b"]),
+        (["a", "b"], ["a"]),
+        (["a", "b"], ["a", "c"]),
+        ({"a": 1, "b": 2}, {"a": 1, "b": 3}),
+        (1, True),
+        (True, 1),
+    ],
+)
+def test_value_that_nearly_matches_an_allowed_one_is_denied(pattern, value):
+    assert is_allowed("untyped", pattern, allowed=[pattern])
+    assert not is_allowed("untyped", value, allowed=[pattern])

@@ -89,3 +89,10 @@ def test_most_specific_quota_has_the_highest_rank(written, path):
     assert (selected is None) == (not matching)
     if selected is not None:
         assert selected.rank_match(path) == max(rule.rank_match(path) for rule in matching)
+
+
+def test_fractional_rate_is_rounded_down_and_quotas_count_separately():
+    first, second = (RateLimit(name=name, rate=2.5, interval=60.0) for name in "ab")
+    buckets = RateLimitBuckets()
+    for rule in (first, second):
+        assert [buckets.count_request(rule, "c", now).allowed for now in (0.0, 1.0, 59.9)] == [True, True, False]

@@ -99,3 +99,41 @@ async def test_unauthenticated_cancel_does_not_end_a_concurrently_started_ceremo
     )
     assert isinstance(error, PermissionDenied)
     assert (await unsealed.request("GET", path))["started"] is True
+
+
+@pytest.mark.parametrize(
+    ("path", "body"), [("generate-root/attempt", {}), ("rekey/init", {"secret_shares": 1, "secret_threshold": 1})]
+)
+@pytest.mark.parametrize("first_has_token", [False, True])
+@pytest.mark.parametrize("second_has_token", [False, True])
+async def test_only_a_ceremony_without_a_token_is_replaced_and_only_by_one_with_a_token(
+    unsealed, path, body, first_has_token, second_has_token
+):
+    """Both requests are submitted before either one runs, so the check under the lock decides."""
+    first, second = await asyncio.gather(
+        *(
+            endpoints.handle_ceremony_request(unsealed.seal_manager, "PUT", f"sys/{path}", body, is_entitled=has_token)
+            for has_token in (first_has_token, second_has_token)
+        ),
+        return_exceptions=True,
+    )
+    winner = second if second_has_token and not first_has_token else first
+    assert isinstance(second, BadRequest) == (winner is first)
+    assert (await unsealed.request("GET", path))["nonce"] == winner["nonce"]
+
+
+@pytest.mark.parametrize("has_token", [False, True])
+async def test_verification_of_a_rekey_with_a_token_cannot_be_restarted_without_one(unsealed, has_token):
+    body = {"secret_shares": 2, "secret_threshold": 2, "require_verification": True}
+    started = await endpoints.handle_ceremony_request(
+        unsealed.seal_manager, "PUT", "sys/rekey/init", body, is_entitled=has_token
+    )
+    for key in unsealed.keys[:3]:
+        response = await unsealed.request("PUT", "rekey/update", {"key": key, "nonce": started["nonce"]})
+    nonce = response["verification_nonce"]
+    await unsealed.request("PUT", "rekey/verify", {"key": unsealed.keys[0], "nonce": nonce})
+    with pytest.raises(BadRequest, match="incorrect key shares"):
+        await unsealed.request("PUT", "rekey/verify", {"key": unsealed.keys[1], "nonce": nonce})
+    (restarted,) = await asyncio.gather(unsealed.request("DELETE", "rekey/verify"), return_exceptions=True)
+    assert isinstance(restarted, PermissionDenied) == has_token
+    assert ((await unsealed.request("GET", "rekey/verify"))["nonce"] == nonce) == has_token

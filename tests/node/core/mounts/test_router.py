@@ -1,6 +1,7 @@
 import pytest
 from support.harness.node import running_node
 
+from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 
@@ -39,3 +40,22 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
 def test_writes_predicate_is_rejected_on_a_path_with_a_fixed_node():
     with pytest.raises(ValueError, match="has a fixed node"):
         Path("creds/{role}", writes=lambda _engine, _names: True)
+
+
+async def test_route_of_a_disabled_mount_is_not_that_of_its_successor(node):
+    components = node.core.components
+    await node.request("update", "sys/mounts/kv", type="kv")
+    disabled = components.mounts.get("kv/")
+    await node.request("delete", "sys/mounts/kv")
+    await node.request("update", "sys/mounts/kv", type="kv")
+    with pytest.raises(NotFound):
+        components.router.get_route(disabled)
+
+
+async def test_only_sys_and_the_token_mount_have_built_in_declarations(node):
+    router = node.core.components.router
+    await node.request("update", "sys/auth/tokens", type="userpass")
+    await node.request("update", "sys/mounts/system", type="kv")
+    assert router.find_built_in("auth/token/create", Operation.UPDATE) is not None
+    assert router.find_built_in("auth/tokens/login/ann", Operation.UPDATE) is None
+    assert router.find_built_in("system/x", Operation.UPDATE) is None
