@@ -1,8 +1,14 @@
 """Endpoints that a node serves itself, sealed or not."""
 
+from types import SimpleNamespace
+
 import pytest
-from support.harness.edge import edge, message
+from support.harness.edge import FakeCore, edge, message
 from support.harness.raft_node import running_raft_node
+
+from strongroom_node.http.local import handle_health, is_local_client
+from strongroom_node.http.responder import CoreResponder
+from strongroom_node.http.settings import ListenerSettings
 
 JOIN = message("POST", "/v1/sys/storage/raft/join", body=b'{"leader_api_addr": "http://127.0.0.1:1"}')
 
@@ -22,3 +28,21 @@ async def test_health_status_override_must_be_a_valid_three_digit_code():
         assert (await client.get("/v1/sys/health?activecode=0299")).status == 299
         for code in ("02001", "0200" + "9" * 5000, "199", "600", ""):
             assert (await client.get(f"/v1/sys/health?activecode={code}")).status == 400
+
+
+@pytest.mark.parametrize(
+    ("caller", "is_local"), [("192.0.2.1", True), ("127.0.0.2", True), ("192.0.2.10", False), ("10.0.0.1", False)]
+)
+def test_client_is_local_only_at_the_listeners_own_or_a_loopback_address(caller, is_local):
+    assert is_local_client(caller, ("192.0.2.1", 8200)) is is_local
+
+
+@pytest.mark.parametrize("fault", ["sealed", "audit_failing", "reads_failing"])
+def test_health_of_a_standby_that_cannot_serve_is_503_despite_standbyok(fault):
+    core = FakeCore()
+    core.state |= {"standby": True, fault: True}
+    assert handle_health(core, SimpleNamespace(method="GET"), "standbyok=true").status == 503
+
+
+def test_metrics_and_in_flight_requests_bypass_the_pipeline_only_if_configured():
+    assert set(CoreResponder(FakeCore(), ListenerSettings()).local) == {"sys/health", "sys/leader"}

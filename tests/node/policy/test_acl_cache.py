@@ -139,3 +139,36 @@ async def test_large_policy_is_compiled_for_a_spelling_on_a_thread(prefix, monke
         for _ in range(2):
             assert (await node.request("read", prefix + "sys/policies/acl/default", token)).data["name"] == "default"
     assert [name.partition("_")[0] for name in threads] == ["policy"]
+
+
+@pytest.mark.parametrize("names", [("a", "b"), ("a", "missing", "b")])
+def test_change_of_one_policy_of_a_set_applies_at_the_next_generation(names):
+    texts = {"a": build_policy("a", 1), "b": build_policy("b", 1)}
+    generation = 0
+    cache = create_cache(texts, lambda: generation)
+    for text, capabilities in ((texts["b"], ["read"]), (build_policy("c", 1), ["deny"]), (texts["b"], ["read"])):
+        texts["b"] = text
+        generation += 1
+        assert cache.get_acl(names).capabilities("b") == capabilities
+
+
+def test_deny_policy_that_is_created_later_applies_although_its_set_was_revalidated_for_another_token():
+    texts = {"a": build_policy("a", 1)}
+    cache = create_cache(texts, texts.__len__)
+    assert cache.get_acl(("a", "later")).capabilities("a") == ["read"]
+    texts["later"] = build_policy("a", 1, 'capabilities = ["deny"]')
+    assert cache.get_acl(("a",)).capabilities("a") == ["read"]
+    assert cache.get_acl(("a", "later")).capabilities("a") == ["deny"]
+
+
+async def test_policy_that_changes_during_its_compilation_is_not_cached_as_current():
+    texts, generation = {"a": build_policy("a/N", 500)}, 0
+
+    async def change_policy(work, *args):
+        nonlocal generation
+        texts["a"], generation = build_policy("b", 1), 1
+        return work(*args)
+
+    cache = create_cache(texts, lambda: generation, change_policy)
+    await cache.precompile(("a",))
+    assert cache.get_acl(("a",)).capabilities("a/0") == ["deny"]

@@ -1,7 +1,10 @@
 """Forwarding of audit records from a worker to the core process."""
 
+import pytest
 from msgspec import msgpack
 
+from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
+from strongroom_node.audit.writer import RecordLost
 from strongroom_node.workers.audit import MESSAGE_BYTES, AuditForwarder
 
 
@@ -16,3 +19,29 @@ async def test_large_records_are_split_across_messages() -> None:
     records = [(str(number), bytes(size)) for number, size in enumerate(sizes)]
     await AuditForwarder(send).record(records)
     assert [[device for device, _ in part] for part in sent] == [["0", "1"], ["2"], ["3"], ["4", "5"]]
+
+
+@pytest.mark.parametrize("error", [RecordLost("full"), ForwardOutcomeUnknown("lost")])
+async def test_records_are_lost_if_a_later_message_of_their_batch_is_not_stored(error) -> None:
+    outcomes = [None, error]
+
+    async def send(_message: bytes) -> None:
+        if (outcome := outcomes.pop(0)) is not None:
+            raise outcome
+
+    with pytest.raises(RecordLost):
+        await AuditForwarder(send).record([("a", bytes(MESSAGE_BYTES)), ("b", b"{}")])
+
+
+async def test_record_is_not_acknowledged_by_the_message_that_was_already_in_flight() -> None:
+    later = []
+
+    async def send(_message: bytes) -> None:
+        if later:
+            raise RecordLost("full")
+        later.append(forwarder.record([("b", b"{}")]))
+
+    forwarder = AuditForwarder(send)
+    await forwarder.record([("a", b"{}")])
+    with pytest.raises(RecordLost):
+        await later[0]

@@ -1,10 +1,12 @@
 """Batching of a worker's read index requests."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_node.workers.pool import WorkerPool
 from strongroom_node.workers.read_index import WorkerReadIndex
 
 
@@ -45,3 +47,19 @@ async def test_failed_send_rejects_its_waiters_and_later_reads_succeed() -> None
         await asyncio.sleep(0)
         batcher.on_response(7)
         assert await read_task == 7
+
+
+@pytest.mark.parametrize(
+    ("is_alone", "is_sealed", "standing"), [(True, False, 4), (False, False, -1), (True, True, -1)]
+)
+def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(is_alone, is_sealed, standing) -> None:
+    listeners = []
+    core = SimpleNamespace(
+        cluster=SimpleNamespace(is_alone=is_alone, add_change_listener=listeners.append),
+        components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=is_sealed)),
+        store=SimpleNamespace(log=SimpleNamespace(era=4)),
+    )
+    shared_memory = SimpleNamespace(standing=3)
+    WorkerPool(core, None, None, shared_memory, 1)
+    listeners[0]()
+    assert shared_memory.standing == standing

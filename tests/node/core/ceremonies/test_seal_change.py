@@ -312,3 +312,23 @@ async def test_recovery_keys_retired_by_an_older_version_are_rejected(node, old_
     old_kms.failure = UNREACHABLE
     with pytest.raises(Unavailable, match="the seal is unreachable"):
         await change_seal(node, NEW_SEALS["static"]())
+
+
+@pytest.mark.parametrize("path", [ROOT_KEY_PATH, RECOVERY_KEY_PATH])
+async def test_concurrently_replaced_wrapped_key_is_not_overwritten(node, path):
+    new_kms = InterruptedKMS(4, lambda: node.store.barrier.put_plain({path: b"replaced"}))
+    with pytest.raises(Unavailable, match="replaced concurrently"):
+        await change_seal(node, new_kms.seal())
+    assert node.store.barrier.get_plain(path) == b"replaced"
+
+
+@pytest.mark.parametrize("call", [1, 4])
+async def test_reload_during_a_kms_call_stops_the_change(node, call):
+    async def reload():
+        node.seal_manager.staged.seal = NEW_SEALS["static"]()
+
+    before = read_records(node)
+    with pytest.raises(BadRequest, match="reloaded during the seal change"):
+        await change_seal(node, InterruptedKMS(call, reload).seal())
+    assert read_records(node) == before
+    assert node.seal_manager.seal_change.get_status()["started"] == (call == 4)

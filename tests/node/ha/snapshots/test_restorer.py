@@ -5,6 +5,7 @@ import gc
 import os
 import shutil
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from support.fakes.kms import FakeKMS
@@ -386,3 +387,14 @@ async def test_last_change_before_a_restore_is_not_served_from_a_cache(tmp_path)
             await node.request("update", SNAPSHOT, upload=Body(archive))
             assert (await node.request("read", path)).data[name] == 100
             assert changed_index not in list_record_indexes(node)
+
+
+async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in_flight():
+    barrier = SimpleNamespace(fence=SimpleNamespace(require_open=list), in_flight=SimpleNamespace(values={}))
+    restorer = restoring.SnapshotRestorer(SimpleNamespace(barrier=barrier), None, SimpleNamespace(), None, str)
+    barrier.in_flight.values[restoring.SITE_STATE_KEY] = b""
+    try:
+        with pytest.raises(Unavailable, match="replication state is being changed"):
+            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True)
+    finally:
+        restorer.close()
