@@ -52,6 +52,8 @@ async def test_sudo_is_required_in_addition_to_the_capability(node):
     await node.policy("s", 'path "sys/rotate" { capabilities = ["update", "sudo"] }')
     assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("n")), errors.PolicyDenied)
     await node.request("update", "sys/rotate", await node.token("s"))
+    await node.policy("s", 'path "sys/rotate" { capabilities = ["read", "sudo"] }')
+    assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("s")), errors.PolicyDenied)
 
 
 async def test_denied_request_consumes_a_use_of_a_limited_token(node):
@@ -562,26 +564,6 @@ async def test_write_fails_if_its_mount_is_replaced_by_one_of_the_same_type_duri
     with pytest.raises(errors.NotFound, match="no handler for route"):
         await node.core.dispatcher.handle(request)
     assert isinstance(await node.expect_error("read", "kv/a"), errors.NotFound)
-
-
-async def test_sudo_alone_does_not_replace_the_capability(node):
-    await node.policy("s", 'path "sys/rotate" { capabilities = ["read", "sudo"] }')
-    assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("s")), errors.PolicyDenied)
-
-
-async def test_max_wrapping_ttl_denies_a_request_that_is_not_wrapped(node):
-    await node.policy("p", 'path "sys/mounts" { capabilities = ["read"] max_wrapping_ttl = 60 }')
-    token = await node.token("p")
-    assert (await node.request("read", "sys/mounts", token, wrap=60.0)).wrap_info
-    for ttl in (0.0, 61.0):
-        assert isinstance(await node.expect_error("read", "sys/mounts", token, wrap=ttl), errors.PolicyDenied)
-
-
-async def test_token_is_deleted_after_a_denied_last_use(node):
-    tokens = node.core.components.barrier.view("token/id/")
-    before = tokens.walk()
-    await node.expect_error("read", "sys/mounts", await node.token("none", num_uses=1))
-    assert tokens.walk() == before
 
 
 async def mount_responding(node, response, **declaration):

@@ -259,16 +259,36 @@ async def test_wrapping_token_in_the_body_is_unwrapped_rather_than_the_one_in_th
     assert await expect_bad_request(node, "sys/wrapping/unwrap", token=body.token) == INVALID_TOKEN
 
 
-async def test_only_one_of_concurrent_rewraps_succeeds(node):
-    info = await wrap_data(node)
-    rewraps = [node.request("update", "sys/wrapping/rewrap", token=info.token) for _ in range(3)]
-    results = await asyncio.gather(*rewraps, return_exceptions=True)
-    assert sum(isinstance(result, errors.BadRequest) for result in results) == 2
-
-
 async def test_cubbyhole_of_an_ordinary_token_cannot_pose_as_a_wrapped_response(node):
     token = await create_token(node)
     await node.request("update", "cubbyhole/response", token, response="{}")
     await node.request("update", "cubbyhole/wrapinfo", token, creation_time=1, creation_ttl=1, creation_path="x")
     for path in ("lookup", "unwrap", "rewrap"):
         assert await expect_bad_request(node, f"sys/wrapping/{path}", token=token) == INVALID_TOKEN
+
+
+async def test_max_wrapping_ttl_denies_a_request_that_is_not_wrapped(node):
+    await node.policy("p", 'path "sys/mounts" { capabilities = ["read"] max_wrapping_ttl = 60 }')
+    token = await node.token("p")
+    assert (await node.request("read", "sys/mounts", token, wrap=60.0)).wrap_info
+    for ttl in (0.0, 61.0):
+        assert isinstance(await node.expect_error("read", "sys/mounts", token, wrap=ttl), errors.PolicyDenied)
+
+
+async def test_wrapping_token_is_deleted_after_a_denied_last_use(node):
+    tokens = node.core.components.barrier.view("token/id/")
+    before = tokens.walk()
+    await node.expect_error("read", "sys/mounts", (await wrap_data(node)).token)
+    assert tokens.walk() == before
+
+
+async def test_token_whose_holder_is_unwrapping_it_cannot_also_be_rewrapped(node):
+    """The holder's use is not committed yet, and the response is still stored."""
+    info = await wrap_data(node)
+    results = await asyncio.gather(
+        node.request("update", "sys/wrapping/unwrap", info.token),
+        node.request("update", "sys/wrapping/rewrap", token=info.token),
+        return_exceptions=True,
+    )
+    assert parse_body(results[0])["data"] == {"v": "1"}
+    assert isinstance(results[1], errors.BadRequest)

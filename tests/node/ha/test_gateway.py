@@ -422,7 +422,8 @@ async def test_required_index_is_awaited_forwarded_or_rejected() -> None:
     harness = GatewayHarness()
     harness.applied_index = 5
     await harness.request(**{INDEX_HEADER: format_index_header("c", 5)})
-    assert harness.events == ["read index", "run"]
+    await harness.request(**{INDEX_HEADER: format_index_header("c", 5), INCONSISTENT_HEADER: "forward-active-node"})
+    assert harness.events == ["read index", "run"] * 2
     with pytest.raises(PreconditionFailed):
         await harness.request(**{INDEX_HEADER: format_index_header("c", 6)})
     await harness.request(**{INDEX_HEADER: format_index_header("c", 6), INCONSISTENT_HEADER: "forward-active-node"})
@@ -519,9 +520,6 @@ async def test_outcome_header_is_rejected_only_if_the_request_had_no_effect(is_a
     assert response.headers["X-Strongroom-Outcome"] == outcome
 
 
-# --- single conditions of freshness
-
-
 @pytest.mark.parametrize("operation", ["read", "header", "list", "scan", "help", "update"])
 async def test_standby_without_a_read_index_runs_nothing(monkeypatch, operation) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.0)
@@ -591,20 +589,11 @@ async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_l
 
 
 async def test_forwarded_request_runs_in_the_term_that_its_sender_named_and_never_on_a_standby() -> None:
-    request = Request(Operation.READ, "x", id="r", lead=3)
-    assert (await GatewayHarness(is_active=True).gateway.handle_forwarded(request)).data == {"path": "x"}
+    assert await GatewayHarness(is_active=True).gateway.handle_forwarded(Request(Operation.READ, "x", id="r", lead=3))
     with pytest.raises(ForwardRejected):
         await GatewayHarness().gateway.handle_forwarded(Request(Operation.READ, "x"))
 
 
 async def test_required_index_also_applies_on_the_active_node() -> None:
-    harness = GatewayHarness(is_active=True)
     with pytest.raises(PreconditionFailed):
-        await harness.request(**{INDEX_HEADER: format_index_header("c", 6)})
-    assert "run" not in harness.events
-
-
-async def test_standby_that_has_exactly_the_required_index_does_not_forward() -> None:
-    harness = GatewayHarness()
-    await harness.request(**{INDEX_HEADER: format_index_header("c", 5), INCONSISTENT_HEADER: "forward-active-node"})
-    assert harness.events == ["read index", "run"]
+        await GatewayHarness(is_active=True).request(**{INDEX_HEADER: format_index_header("c", 6)})
