@@ -7,6 +7,7 @@ from support.harness.tokens import LIMITS, Stretches
 
 from strongroom_node.expiration import intents
 from strongroom_node.expiration.revocation import SLICE_SIZE
+from strongroom_node.expiration.tidy import LeaseTidy
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
@@ -317,3 +318,70 @@ async def test_renewal_does_not_revive_a_lease_that_is_revoked_meanwhile(harness
 
     with pytest.raises(BadRequest, match=message):
         await harness.leases.renew(lease_id, 0, revoke_first, lambda _path: LIMITS)
+
+
+async def test_expired_lease_is_rejected_before_its_engine_is_called(harness):
+    _, entry = await harness.token()
+    lease_id = (await harness.lease(entry)).secret.lease_id
+    harness.clock.now = harness.leases.get(lease_id).expire_time
+
+    async def fail(_lease, _increment):
+        pytest.fail("the engine renewed an expired lease")
+
+    with pytest.raises(BadRequest, match="lease expired"):
+        await harness.leases.renew(lease_id, 0, fail, lambda _: LIMITS)
+
+
+@pytest.mark.parametrize(("engine_max", "mount_max", "ttl"), [(9000, 9000, 1000), (700, 9000, 700), (0, 800, 800)])
+async def test_renewal_is_capped_by_the_lowest_max_ttl(harness, engine_max, mount_max, ttl):
+    _, entry = await harness.token()
+    lease_id = (await harness.lease(entry, max_ttl=1000)).secret.lease_id
+
+    async def renew_with_max_ttl(_lease, _increment):
+        return Response(secret=Secret(kind="creds", max_ttl=engine_max))
+
+    renewed = await harness.leases.renew(lease_id, 5000, renew_with_max_ttl, lambda _: TTLLimits(60, mount_max))
+    assert renewed.secret.ttl == ttl
+
+
+async def test_renewal_stores_no_expiry_beyond_that_of_the_batch_token(harness):
+    _, entry = await harness.token(type="batch", ttl=100)
+    lease_id = (await harness.lease(entry)).secret.lease_id
+    await harness.leases.renew(lease_id, 600, renew_secret, lambda _: LIMITS)
+    lease = harness.leases.get(lease_id)
+    assert (lease.expire_time, lease.due) == (entry.expire_time, entry.expire_time)
+
+
+async def test_engine_can_make_a_lease_non_renewable_at_a_renewal(harness):
+    _, entry = await harness.token()
+    lease_id = (await harness.lease(entry)).secret.lease_id
+
+    async def renew_once(_lease, _increment):
+        return Response(secret=Secret(kind="creds", ttl=600.0, renewable=False))
+
+    await harness.leases.renew(lease_id, 0, renew_once, lambda _: LIMITS)
+    with pytest.raises(BadRequest, match="lease is not renewable"):
+        await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
+
+
+async def test_asynchronous_revocation_of_a_token_lease_revokes_the_token_at_once(harness):
+    token, entry = await harness.token()
+    await harness.leases.revoke_prefix(entry.lease_id, sync=False)
+    assert harness.tokens.lookup(token) is None
+
+
+async def test_tidy_revokes_only_the_leases_whose_token_is_gone(harness):
+    _, lost = await harness.token()
+    _, live = await harness.token()
+    _, batch = await harness.token(type="batch")
+    lease_ids = [(await harness.lease(entry)).secret.lease_id for entry in (lost, live, batch)]
+    with harness.tokens.view.transaction() as tx:
+        tx.delete("id/" + lost.key)
+    await tx.commit()
+    await LeaseTidy(harness.leases, harness.tokens, harness.index).run()
+    await revoke_all_due(harness.worker)
+    assert harness.revoked == lease_ids[:1]
+    assert harness.leases.get(live.lease_id) is not None
+    await harness.tokens.revoke(live.key)
+    await revoke_all_due(harness.worker)
+    assert harness.revoked == lease_ids[:2]

@@ -159,3 +159,41 @@ def test_flood_of_names_is_bounded_and_unlocks_no_user(clock, monkeypatch):
     assert lockout._locked.size <= 50
     with pytest.raises(PermissionDenied):
         lockout.check(build_mount(), "ann")
+
+
+def test_lockout_state_of_one_mount_is_not_changed_through_another(clock):
+    lockout = UserLockout(clock)
+    mount = build_mount(lockout_threshold=2)
+    other = a_mount("ldap", is_auth=True)
+    lockout.record_failure(mount, "ann")
+    lockout.record_success(other, "ann")
+    lockout.record_success(mount, "bob")
+    lockout.record_failure(mount, "ann")
+    lockout.check(other, "ann")
+    lockout.unlock(other.accessor, "ann")
+    lockout.delete_for_mount(other.accessor)
+    with pytest.raises(PermissionDenied):
+        lockout.check(mount, "ann")
+
+
+def test_other_namespace_can_neither_unlock_nor_evict_a_locked_user(clock, monkeypatch):
+    monkeypatch.setattr(module, "LOCKS_MAX", 4)
+    tables = module.LockoutTables()
+    lockout = UserLockout(clock, tables, "one")
+    other = UserLockout(clock, tables, "two")
+    mount = build_mount(lockout_threshold=1)
+    lockout.record_failure(mount, "ann")
+    other.unlock(mount.accessor, "ann")
+    for number in range(9):
+        other.record_failure(mount, f"user-{number}")
+    assert lockout.list_locked(clock()) == {mount.accessor: ["ann"]}
+
+
+def test_setting_for_the_mount_type_overrides_the_setting_for_all(clock):
+    tables = module.LockoutTables({"all": {"disable_lockout": True}, "userpass": {"disable_lockout": False}})
+    assert not UserLockout(clock, tables).get_rule(build_mount()).disabled
+
+
+@pytest.mark.parametrize("value", [False, "false", "0", ""])
+def test_false_in_any_spelling_does_not_disable_the_lockout(value):
+    assert not LockoutRule().with_overrides({"lockout_disable": value}).disabled

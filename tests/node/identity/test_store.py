@@ -1,6 +1,7 @@
 """The identity store: entities of logins, cached policies and group membership."""
 
 import asyncio
+import dataclasses
 
 import msgspec
 import pytest
@@ -350,3 +351,82 @@ async def test_renamed_alias_keeps_its_entity_through_former_names(identity):
     assert identity.get_entity_by_alias(LDAP.accessor, "Operator") is None
     assert await identity.ensure_entity(LDAP, "op1@a", {"name": "op1"}, is_typed=True) == shared
     assert identity.count_entities() == 2
+
+
+async def test_login_through_another_mount_keeps_external_group_memberships(identity):
+    group_id = await create_group(identity, "x", "p", kind="external")
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+
+    def join_through_ldap(tx):
+        group = groups.get(tx, group_id)
+        alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "admins", identity.now())
+        groups.put(tx, group, msgspec.structs.replace(group, alias=alias))
+        groups.set_external_groups(tx, LDAP.accessor, entity_id, ["admins"])
+
+    await run_in_transaction(identity, join_through_ldap)
+    await identity.ensure_entity(USERPASS, "ann", {"changed": "yes"})
+    assert identity.get_policies(entity_id) == ("p",)
+
+
+async def test_renamed_group_alias_no_longer_admits_its_old_name(identity):
+    group_id = await create_group(identity, "x", "p", kind="external")
+    alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "old", identity.now())
+    for name in ("old", "new"):
+        with identity.view.transaction() as tx:
+            group = groups.get(tx, group_id)
+            groups.put(tx, group, msgspec.structs.replace(group, alias=msgspec.structs.replace(alias, name=name)))
+        await tx.commit()
+    assert identity.get_policies(await identity.ensure_entity(LDAP, "ann", group_aliases=["old"])) == ()
+    assert identity.get_policies(await identity.ensure_entity(LDAP, "bob", group_aliases=["new"])) == ("p",)
+
+
+async def test_group_that_is_removed_from_its_parent_loses_the_parent_policies(identity):
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+    child = await create_group(identity, "child", "c", members=[entity_id])
+    parent = await create_group(identity, "parent", "p", children=[child])
+    assert identity.get_policies(entity_id) == ("c", "p")
+    await run_in_transaction(identity, lambda tx: groups.set_children(tx, parent, []))
+    assert identity.get_policies(entity_id) == ("c",)
+
+
+async def test_merge_that_keeps_both_conflicting_aliases_is_rejected(identity):
+    target = identity.get_entity(await identity.ensure_entity(USERPASS, "ann"))
+    source = identity.get_entity(await identity.ensure_entity(USERPASS, "anna"))
+    keep = frozenset({target.aliases[0].id, source.aliases[0].id})
+    with pytest.raises(BadRequest, match="exactly one alias ID"):
+        await run_in_transaction(identity, lambda tx: entities.merge(tx, target, [source], keep, identity.now()))
+
+
+async def test_alias_that_loses_a_merge_conflict_no_longer_logs_in_as_the_entity(identity):
+    target = identity.get_entity(await identity.ensure_entity(USERPASS, "ann"))
+    source = identity.get_entity(await identity.ensure_entity(USERPASS, "anna"))
+    keep = frozenset({target.aliases[0].id})
+    await run_in_transaction(identity, lambda tx: entities.merge(tx, target, [source], keep, identity.now()))
+    assert await identity.ensure_entity(USERPASS, "ann") == target.id
+    assert await identity.ensure_entity(USERPASS, "anna") not in {target.id, source.id}
+
+
+async def test_changed_group_policies_apply_to_a_cached_member_at_once(identity):
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+    group_id = await create_group(identity, "g", "old", members=[entity_id])
+    assert identity.get_policies(entity_id) == ("old",)
+    group = identity.get_group(group_id)
+    changed = msgspec.structs.replace(group, policies=("new",))
+    await run_in_transaction(identity, lambda tx: groups.put(tx, group, changed))
+    assert identity.get_policies(entity_id) == ("new",)
+
+
+async def test_cached_guest_loses_policies_with_its_membership_and_its_active_state(identity):
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+    group_id = await create_group(identity, "g", "p", members=[entity_id])
+    guest = identity.resolve(entity_id)
+    assert identity.resolve_guest(guest).policies == ("p",)
+    await run_in_transaction(identity, lambda tx: set_members(tx, group_id, []))
+    assert identity.resolve_guest(guest).policies == ()
+    assert not identity.resolve_guest(dataclasses.replace(guest, is_active=False)).is_active
+
+
+async def test_guest_does_not_bring_the_policies_of_its_own_namespace(identity):
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+    await set_entity(identity, entity_id, policies=("admin",))
+    assert identity.resolve_guest(identity.resolve(entity_id)).policies == ()

@@ -111,3 +111,17 @@ async def test_batch_token_is_invalid_once_its_parent_expires_or_is_revoked(harn
     token, _ = await harness.token(parent, type="batch")
     await harness.tokens.revoke(parent.key)
     assert harness.tokens.lookup(token) is None
+
+
+@pytest.mark.parametrize("suffix", ["", ".other", ".ns12", ".ns"])
+def test_batch_token_without_the_suffix_of_its_namespace_is_rejected(suffix):
+    token = batch.encrypt_token(KEY, ENTRY)
+    assert batch.decrypt_token(KEY, token + ".ns1", "k", "ns1").namespace == "ns1"
+    assert batch.decrypt_token(KEY, token + suffix, "k", "ns1") is None
+
+
+async def test_batch_token_is_invalid_once_its_parent_is_used_up(harness):
+    _, parent = await harness.token(num_uses=1)
+    token, _ = await harness.token(parent, type="batch")
+    await harness.tokens.consume_use(parent)
+    assert harness.tokens.lookup(token) is None

@@ -285,3 +285,68 @@ def test_token_of_an_ancestor_namespace_needs_sudo_and_passes_on_neither_policie
         restrict_to_namespace(TokenRequest(policies=("Root",)), ROOT, "child", is_sudo=True)
     parent = restrict_to_namespace(TokenRequest(), PARENT, "child", is_sudo=True)
     assert (parent.policies, parent.entity_id) == (("default",), "")
+
+
+@pytest.mark.parametrize(
+    ("role_fields", "message"),
+    [
+        (None, "must be subset of parent"),
+        ({}, "must be subset of parent"),
+        ({"allowed_policies": ("a",)}, "must be subset of the role's"),
+        ({"allowed_policies_glob": ("a*",)}, "must be subset of the role's"),
+        ({"disallowed_policies": ("z",)}, "is disallowed by this role"),
+        ({"disallowed_policies_glob": ("z*",)}, "is disallowed by this role"),
+    ],
+)
+def test_one_forbidden_policy_among_allowed_ones_rejects_the_request(role_fields, message):
+    role = None if role_fields is None else TokenRole(name="r", **role_fields)
+    assert message in expect_rejection(TokenRequest(policies=("a", "z")), role=role)
+
+
+def test_sudo_does_not_override_the_policy_limits_of_a_role():
+    role = TokenRole(name="r", allowed_policies=("a",))
+    assert "must be subset of the role's" in expect_rejection(TokenRequest(policies=("z",)), role=role, is_sudo=True)
+
+
+def test_disallowed_policy_is_not_inherited_from_the_parent():
+    role = TokenRole(name="r", disallowed_policies=("b",))
+    assert expect_rejection(TokenRequest(), role=role) == 'token policy "b" is disallowed by this role'
+
+
+def test_parent_without_default_gets_no_default_for_a_child_that_inherits():
+    assert draft_entry(parent=TokenEntry(key="hp", policies=("a",))).policies == ("a",)
+
+
+def test_no_parent_does_not_orphan_a_token_of_a_non_orphan_role():
+    assert draft_entry(TokenRequest(no_parent=True), role=TokenRole(name="r"), is_sudo=True).parent == "hp"
+
+
+def test_orphan_path_does_not_waive_sudo_for_a_period_or_a_foreign_policy():
+    for request in (TokenRequest(period=5), TokenRequest(policies=("z",)), TokenRequest(id="mine")):
+        with pytest.raises(BadRequest):
+            draft_entry(request, orphan_path=True)
+
+
+def test_role_limits_apply_when_the_request_exceeds_them():
+    role = TokenRole(name="r", token_explicit_max_ttl=30.0)
+    assert draft_entry(TokenRequest(ttl=500, explicit_max_ttl=40), role=role).expire_time == 40.0
+    role = TokenRole(name="r", token_period=20.0)
+    assert draft_entry(TokenRequest(period=50), role=role, is_sudo=True).creation_ttl == 20.0
+
+
+def test_periodic_root_token_expires_and_keeps_the_bound_cidrs_of_its_parent():
+    parent = TokenEntry(key="hr", policies=("root",), bound_cidrs=("10.0.0.0/8",))
+    entry = draft_entry(TokenRequest(period=20), parent, is_sudo=True)
+    assert (entry.expire_time, entry.bound_cidrs) == (30.0, ("10.0.0.0/8",))
+
+
+@pytest.mark.parametrize("aliases", [(), ("m",), ("me2",)])
+def test_entity_alias_is_rejected_unless_the_role_lists_its_whole_name(aliases):
+    with pytest.raises(BadRequest, match="invalid 'entity_alias' value"):
+        require_alias(TokenRequest(entity_alias="me"), TokenRole(name="r", allowed_entity_aliases=aliases))
+
+
+def test_custom_id_is_rejected_in_a_namespace_even_with_sudo():
+    parent = TokenEntry(key="hp", policies=("a",), namespace="child")
+    with pytest.raises(BadRequest, match="only be manually specified in the root namespace"):
+        restrict_to_namespace(TokenRequest(id="mine"), parent, "child", is_sudo=True)

@@ -253,3 +253,28 @@ async def test_revoking_a_batch_token_fails_instead_of_appearing_to_succeed(node
 async def test_non_renewable_token_with_a_ttl_is_not_renewed(node):
     token = (await create_token(node, policies=["default"], ttl="1h", renewable=False)).client_token
     assert (await node.expect_error("update", "auth/token/renew-self", token)).messages == ("lease is not renewable",)
+
+
+async def test_renewal_keeps_the_max_ttl_of_the_login_after_the_role_raises_it(node):
+    await node.request("update", "sys/auth/approle", type="approle")
+    role = "auth/approle/role/r"
+    await node.request("update", role, token_ttl=60, token_max_ttl=100)
+    role_id = (await node.request("read", f"{role}/role-id")).data["role_id"]
+    secret_id = (await node.request("update", f"{role}/secret-id")).data["secret_id"]
+    auth = (await node.request("update", "auth/approle/login", "", role_id=role_id, secret_id=secret_id)).auth
+    for max_ttl, expected in ((9000, 100), (80, 80)):
+        await node.request("update", role, token_max_ttl=max_ttl)
+        renewed = await node.request("update", "auth/token/renew-self", auth.client_token, increment=5000)
+        assert renewed.auth.lease_duration == expected
+
+
+async def test_self_paths_ignore_a_token_in_the_body(node):
+    caller = await create_token(node, policies=["default"], ttl="1h")
+    other = await create_token(node, policies=["default"], ttl="1h")
+    fields = {"token": other.client_token}
+    response = await node.request("read", "auth/token/lookup-self", caller.client_token, **fields)
+    assert response.data["accessor"] == caller.accessor
+    response = await node.request("update", "auth/token/renew-self", caller.client_token, **fields)
+    assert response.auth.accessor == caller.accessor
+    await node.request("update", "auth/token/revoke-self", caller.client_token, **fields)
+    await node.request("read", "auth/token/lookup-self", other.client_token)

@@ -93,3 +93,20 @@ async def test_a_batch_login_stores_nothing(harness):
     assert harness.records() == []
     entry = harness.tokens.lookup(auth.client_token)
     assert (entry.policies, entry.no_default_policy, entry.internal) == (("x",), True, {})
+
+
+@pytest.mark.parametrize("name", ["response-wrapping", "control-group"])
+async def test_login_with_an_internal_policy_from_its_entity_is_rejected(harness, name):
+    with pytest.raises(BadRequest, match="cannot assign policy"):
+        await log_in(harness, Login(records=()), "a", name)
+
+
+@pytest.mark.parametrize("kind", ["service", "batch"])
+@pytest.mark.parametrize("limit", ["max_ttl", "explicit_max_ttl"])
+async def test_login_token_of_either_type_has_the_ttl_limit_and_cidrs_of_its_role(harness, kind, limit):
+    params = TokenParams(ttl=500, bound_cidrs=("10.0.0.0/8",), **{limit: 60})
+    auth, _ = await log_in(harness, Login(records=(), token=params), kind=kind)
+    entry = harness.tokens.lookup(auth.client_token)
+    assert (entry.creation_ttl, entry.bound_cidrs, entry.entity_id) == (60, ("10.0.0.0/8",), "e1")
+    if kind == "service":
+        assert getattr(entry, limit) == 60

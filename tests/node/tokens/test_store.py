@@ -2,10 +2,11 @@ import asyncio
 import time
 
 import pytest
+from msgspec.structs import replace
 from support.harness.due_work import revoke_all_due
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
-from strongroom_node.tokens.record import LAST_USE
+from strongroom_node.tokens.record import LAST_USE, encode_entry
 from strongroom_node.tokens.ttl import GrantedTTL
 
 
@@ -200,3 +201,64 @@ def _measure_seconds(lookup, token):
     for _ in range(200):
         lookup(token)
     return (time.process_time() - start) / 200
+
+
+async def change_stored_entry(harness, entry, **changes):
+    with harness.tokens.view.transaction() as tx:
+        tx.put("id/" + entry.key, encode_entry(replace(entry, **changes)))
+    await tx.commit()
+
+
+@pytest.mark.parametrize("state", ["expired", "tree", "spare"])
+async def test_stored_token_that_is_expired_or_being_revoked_is_rejected_by_every_operation(harness, state):
+    """The caller still holds the entry that it looked up earlier."""
+    token, entry = await harness.token(ttl=10, num_uses=5)
+    if state == "expired":
+        harness.clock.now = entry.expire_time
+    else:
+        await change_stored_entry(harness, entry, revoked=state)
+    tokens = harness.tokens
+    assert (tokens.lookup(token), tokens.lookup_key(entry.key), tokens.lookup_accessor(entry.accessor)) == (None,) * 3
+    with pytest.raises(PermissionDenied):
+        await tokens.consume_use(entry)
+    with pytest.raises(BadRequest, match="lease expired"):
+        await tokens.renew(entry, lambda _: GrantedTTL(1, harness.clock() + 1))
+    for kind in ("service", "batch"):
+        with pytest.raises(BadRequest, match="no parent found"):
+            await harness.token(entry, type=kind)
+    with tokens.view.transaction() as tx:
+        assert not tokens.is_usable(tx, entry.key)
+        with pytest.raises(PermissionDenied):
+            tokens.require_existing(tx, entry.key)
+    await tx.commit()
+
+
+async def test_uses_are_counted_from_the_stored_entry_and_not_from_a_stale_one(harness):
+    _, entry = await harness.token(num_uses=2)
+    assert [(await harness.tokens.consume_use(entry)).num_uses for _ in range(2)] == [1, LAST_USE]
+
+
+async def test_last_use_does_not_postpone_an_earlier_expiry(harness):
+    _, entry = await harness.token(ttl=10, num_uses=1)
+    assert (await harness.tokens.consume_use(entry)).due == entry.expire_time
+
+
+async def test_renewal_in_the_last_use_neither_revives_the_token_nor_postpones_its_revocation(harness):
+    token, entry = await harness.token(num_uses=1)
+    used = await harness.tokens.consume_use(entry)
+    renewed, _ = await harness.tokens.renew(entry, lambda _: GrantedTTL(9000, harness.clock() + 9000))
+    assert renewed.due == used.due
+    assert harness.tokens.lookup(token) is None
+
+
+async def test_renewal_checks_that_the_stored_entry_is_renewable(harness):
+    _, entry = await harness.token()
+    await change_stored_entry(harness, entry, renewable=False)
+    with pytest.raises(BadRequest, match="lease is not renewable"):
+        await harness.tokens.renew(entry, lambda _: GrantedTTL(1, harness.clock() + 1))
+
+
+async def test_lease_of_a_token_that_is_being_revoked_is_not_found(harness):
+    _, entry = await harness.token()
+    await change_stored_entry(harness, entry, revoked="tree")
+    assert harness.leases.get(entry.lease_id) is None

@@ -145,3 +145,11 @@ async def test_secret_id_is_denied_once_none_of_its_token_cidrs_is_within_those_
     await roles.role(token_bound_cidrs="10.2.0.0/16")
     with pytest.raises(PermissionDenied):  # an empty list of CIDRs would bind the token to nothing
         await roles.login("web", secret_id, "10.2.0.1")
+
+
+async def test_cidrs_of_the_role_apply_to_a_secret_id_that_was_issued_before_them(roles):
+    await roles.role()
+    secret_id = await roles.secret_id(cidr_list="10.1.0.0/16")
+    await roles.role(secret_id_bound_cidrs="10.2.0.0/16")
+    with pytest.raises(BadRequest, match="CIDR restrictions on the role"):
+        await roles.login("web", secret_id, "10.1.0.1")

@@ -65,3 +65,23 @@ def test_malformed_extension_string_decodes_as_empty(authority, value):
     assert decode_extensions(leaf)["1.2.3.4"] == ""
     assert satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:",)), leaf)
     assert not satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:a*",)), leaf)
+
+
+@pytest.mark.parametrize(
+    "field",
+    [
+        "allowed_dns_sans",
+        "allowed_email_sans",
+        "allowed_uri_sans",
+        "allowed_organizational_units",
+        "allowed_organizations",
+    ],
+)
+def test_certificate_without_a_constrained_name_matches_not_even_a_wildcard(authority, field):
+    assert not satisfies_constraints(Role(certificate="", **{field: ("*",)}), authority.issue("ann").certificate)
+
+
+def test_matching_names_and_matching_extensions_are_both_required(leaf):
+    for name, extension in (("ann", "1.2.3.4:red*"), ("bob", "1.2.3.4:blue*")):
+        role = Role(certificate="", allowed_common_names=(name,), required_extensions=(extension,))
+        assert not satisfies_constraints(role, leaf)

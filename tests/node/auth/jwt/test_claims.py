@@ -178,3 +178,29 @@ def test_groups_string_is_split_according_to_the_provider():
         assert (
             claims.build_login({"sub": "x", "g": text}, "dev", build_role(groups_claim="g"), provider).groups == groups
         )
+
+
+@pytest.mark.parametrize("kind", ["string", "glob"])
+@pytest.mark.parametrize("bound", [{"sub": "ann", "project": "beta"}, {"project": "beta", "sub": "ann"}])
+def test_every_bound_claim_must_match(kind, bound):
+    with pytest.raises(BadRequest, match='"project" does not match'):
+        claims.build_login(CLAIMS, "dev", build_role(bound_claims=bound, bound_claims_type=kind))
+
+
+@pytest.mark.parametrize("kind", ["string", "glob"])
+def test_empty_list_does_not_match_a_bound_claim(kind):
+    with pytest.raises(BadRequest, match="does not match"):
+        claims.check_bound_claims({"tags": []}, build_role(bound_claims={"tags": "t1"}, bound_claims_type=kind))
+
+
+def test_empty_user_claim_is_rejected():
+    with pytest.raises(BadRequest, match="could not be converted"):
+        claims.build_login({"sub": ""}, "dev", build_role())
+
+
+def test_authentication_older_than_max_age_and_skew_or_without_a_time_is_rejected():
+    role = build_role(max_age=100, clock_skew_leeway=10)
+    claims.check_auth_age({"auth_time": NOW - 110}, role, NOW)
+    for token_claims in ({"auth_time": NOW - 111}, {}):
+        with pytest.raises(BadRequest, match="must reauthenticate"):
+            claims.check_auth_age(token_claims, role, NOW)

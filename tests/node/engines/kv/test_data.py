@@ -238,3 +238,29 @@ async def test_cas_required_of_a_secret_rejects_writes_without_cas_to_that_secre
             await v2.request(operation, "data/a", {"data": {"v": 2}})
     assert await put(v2, "a", {"v": 2}, cas=1) == 2
     assert await put(v2, "b", {"v": 1}) == 1
+
+
+@pytest.mark.parametrize("operation", ["update", "patch"])
+async def test_cas_of_an_earlier_version_or_of_zero_is_rejected(v2, operation):
+    for number in range(2):
+        await put(v2, "a", {"v": number})
+    for cas in (0, 1, 3):
+        with pytest.raises(BadRequest, match="did not match"):
+            await v2.request(operation, "data/a", {"data": {"v": 9}, "options": {"cas": cas}})
+
+
+@pytest.mark.parametrize("removal", ["delete", "destroy"])
+async def test_removed_version_is_not_exposed_by_subkeys_and_still_counts_for_cas(v2, removal):
+    await put(v2, "a", {"v": 1})
+    await v2.request("update", f"{removal}/a", {"versions": [1]})
+    response = await v2.request("read", "subkeys/a")
+    assert (response.missing, response.data["subkeys"]) == (True, None)
+    with pytest.raises(BadRequest, match="did not match"):
+        await put(v2, "a", {"v": 2}, cas=0)
+
+
+async def test_patch_does_not_copy_a_version_whose_deletion_time_has_come(v2, clock):
+    await v2.request("update", "config", {"delete_version_after": "10s"})
+    await put(v2, "a", {"v": 1})
+    clock.advance(10)
+    assert (await v2.request("patch", "data/a", {"data": {"w": 2}})).missing

@@ -262,3 +262,57 @@ def test_oversized_request_is_rejected_before_names_are_matched(fields):
     """A request can hold millions of names, and matching each against each domain would block the node for minutes."""
     rejections = evaluate_request(Role(allowed_domains=("example.com",)), CertificateRequest(**fields), "", LIMITS, NOW)
     assert [error.text for error in rejections] == ["a certificate can have at most 100 names"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "name", "display_name"),
+    [
+        ({"allow_subdomains": True}, "evillocalhost", ""),
+        ({"allow_subdomains": True}, "localhost.evil.org", ""),
+        ({"allow_subdomains": True, "allow_localhost": False}, "a.localhost", ""),
+        ({"allow_subdomains": True}, "ann.org", "ann.org"),
+        ({"allow_subdomains": True, "allow_token_displayname": True}, "joann.org", "ann.org"),
+        ({"allow_subdomains": True, "allow_token_displayname": True}, "bob@ann.org", "ann.org"),
+        ({"allow_subdomains": True, "allow_token_displayname": True}, "bob@joann.org", "ann@ann.org"),
+        ({"allow_subdomains": True, "allow_token_displayname": True}, "bob@ann.org", "ann@ann.org"),
+        ({"allow_subdomains": True, "allow_token_displayname": True}, "www.ann.org", "ann@ann.org"),
+        ({"allow_token_displayname": True}, "*.ann.org", "ann.org"),
+        ({"allow_subdomains": True, "allow_token_displayname": True, "enforce_hostnames": False}, "bob.org.", ""),
+        ({"allowed_domains": ("ann.org",), "allow_bare_domains": True}, "*.ann.org", ""),
+        ({"allowed_domains": ("ann.org",), "allow_glob_domains": True}, "ann.org", ""),
+        ({"allowed_domains": ("a.ann.org",), "allow_subdomains": True}, "*.ann.org", ""),
+        ({"allowed_domains": ("w*.ann.org",), "allow_subdomains": True, "allow_bare_domains": True}, "w1.ann.org", ""),
+    ],
+)
+def test_name_just_outside_of_what_the_role_allows_is_rejected(fields, name, display_name):
+    assert find_violated_rule(Role(**fields), name, display_name)
+
+
+@pytest.mark.parametrize("source", ["the API", "CSR"])
+@pytest.mark.parametrize(
+    ("field", "allowed", "forbidden"),
+    [
+        ("names", "b.example.com", "evil.org"),
+        ("names", "ann@b.example.com", "ann@evil.org"),
+        ("addresses", "10.0.0.1", "11.0.0.1"),
+        ("uris", "spiffe://x/a", "spiffe://y/a"),
+        ("others", "1.2.3;UTF8:a", "1.2.3;UTF8:b"),
+        ("user_ids", "ann", "bob"),
+    ],
+)
+def test_one_forbidden_name_among_allowed_ones_rejects_the_request(source, field, allowed, forbidden):
+    role = {
+        "allowed_ip_sans_cidr": ("10.0.0.0/8",),
+        "allowed_uri_sans": ("spiffe://x/*",),
+        "allowed_other_sans": ("1.2.3;UTF8:a", "1.2.4;UTF8:b"),
+        "allowed_user_ids": ("ann",),
+    }
+    approve(role, source=source, **{field: (allowed,)})
+    for names in ((allowed, forbidden), (forbidden, allowed)):
+        assert find_rejection(role, source=source, **{field: names})
+
+
+def test_csr_key_one_bit_below_the_minimum_is_rejected():
+    for role, bits in (({"key_type": "any"}, 2048), ({"key_type": "rsa", "key_bits": 3072}, 3072)):
+        approve(role, key=KeySpec("rsa", bits))
+        assert find_rejection(role, key=KeySpec("rsa", bits - 1))[1] == "key_bits"

@@ -81,3 +81,8 @@ async def test_public_key_export_does_not_require_exportable(transit):
     await transit.key(type="ecdsa-p256")
     assert (await transit.get("export/public-key/k"))["keys"]["1"].startswith("-----BEGIN PUBLIC KEY-----")
     assert await transit.get("export/public-key/none") is None
+
+
+async def test_signing_key_is_not_exported_unless_exportable(transit):
+    await transit.key(type="ed25519")
+    assert await transit.expect_error("read", "export/signing-key/k") == "private key material is not exportable"

@@ -1,6 +1,7 @@
 """Which logins require MFA, and how their factors are validated."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 from support.fakes.mfa_services import FakeDuo
@@ -8,8 +9,10 @@ from support.harness.mounted import a_mount
 
 from strongroom_node.identity.mfa.gate import SERVICE_ATTEMPTS_MAX, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.records import DuoSettings, Enforcement
-from strongroom_node.identity.mfa.services.service import ServiceEnvironment
+from strongroom_node.identity.mfa.services.service import CONFIRM_TIMEOUT_SECONDS, ServiceEnvironment
+from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.web import WebFailed
 
 LDAP = a_mount("ldap", is_auth=True)
 
@@ -139,3 +142,49 @@ async def test_username_format_selects_the_user_at_the_service(validator, mfa, u
         else:
             with pytest.raises(PermissionDenied, match="no value"):
                 await validator.validate([build_enforcement(method)], user, {method: ()})
+
+
+async def test_failed_attempt_does_not_make_a_used_passcode_valid_again(validator, user, phone):
+    method, app = phone
+    enforcements = [build_enforcement(method)]
+    await validator.validate(enforcements, user, {method: (app.passcode(),)})
+    with pytest.raises(PermissionDenied, match="not supplied or incorrect"):
+        await validator.validate(enforcements, user, {method: ("000000",)})
+    with pytest.raises(PermissionDenied, match="code already used"):
+        await validator.validate(enforcements, user, {method: (app.passcode(),)})
+
+
+async def test_entity_without_a_secret_cannot_use_the_passcode_of_another(validator, user, phone):
+    method, app = phone
+    other = replace(user, identity=IdentityContext(id="22222222-2222-4222-8222-222222222222", name="ann"))
+    with pytest.raises(PermissionDenied, match="not present in entity"):
+        await validator.validate([build_enforcement(method)], other, {method: (app.passcode(),)})
+
+
+async def test_enforcement_whose_method_is_missing_is_not_satisfied_by_another_method(validator, user, phone):
+    method, app = phone
+    missing = "33333333-3333-4333-8333-333333333333"
+    with pytest.raises(PermissionDenied, match="failed to find MFA credentials"):
+        await validator.validate([build_enforcement(missing)], user, {missing: (), method: (app.passcode(),)})
+
+
+async def test_validated_method_does_not_satisfy_a_later_enforcement_that_omits_it(validator, user, phone, push):
+    method, app = phone
+    enforcements = [build_enforcement(method, name="first"), build_enforcement(push, name="second")]
+    with pytest.raises(PermissionDenied, match="enforcement second"):
+        await validator.validate(enforcements, user, {method: (app.passcode(),)})
+
+
+async def test_push_that_times_out_counts_as_a_failed_attempt(mfa, user, push, clock):
+    async def time_out(*_args, **_kwargs):
+        clock.advance(CONFIRM_TIMEOUT_SECONDS)
+        raise WebFailed("timed out")
+
+    validator = MFAValidator(mfa, ServiceEnvironment(now=clock, ask=time_out))
+    start = clock()
+    for _ in range(SERVICE_ATTEMPTS_MAX):
+        with pytest.raises(PermissionDenied, match="timed out"):
+            await validator.validate([build_enforcement(push)], user, {push: ()})
+        clock.now = start  # keep the attempts within the backoff
+    with pytest.raises(PermissionDenied, match="try again"):
+        await validator.validate([build_enforcement(push)], user, {push: ()})

@@ -107,3 +107,15 @@ def test_invalid_or_weak_public_key_is_rejected():
     for text in ("", "not a key", weak.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()):
         with pytest.raises(ValueError):
             load_pem_key(text)
+
+
+def test_token_is_not_verified_by_a_key_with_another_key_id():
+    keys = [load_pem_key(EC.as_pem(private=False).decode(), "one")]
+    assert SignedToken(sign_token(EC, "ES256", kid="one")).verify_claims(keys, ALGORITHMS) == CLAIMS
+    assert SignedToken(sign_token(EC, "ES256", kid="two")).verify_claims(keys, ALGORITHMS) is None
+
+
+def test_empty_list_of_keys_or_algorithms_verifies_nothing():
+    token = SignedToken(sign_token(EC, "ES256"))
+    assert token.verify_claims([], ALGORITHMS) is None
+    assert token.verify_claims([load_public(EC)], []) is None

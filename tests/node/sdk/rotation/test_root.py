@@ -6,7 +6,7 @@ from support.harness.clocks import FakeClock
 from support.harness.mounted import Mounted, a_mount, open_memory
 
 from strongroom_node.sdk.engine import Engine, EngineType
-from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_node.sdk.errors import SystemUnreachable, Unavailable
 from strongroom_node.sdk.rotation import root as root_rotation
 from strongroom_node.sdk.rotation.root import RootKey, RootRotation
 
@@ -104,3 +104,36 @@ async def test_an_old_key_that_an_operator_configures_again_is_kept(rotation):
     rotation.configured = "k0"
     await advance(rotation, 600)
     assert "k0" in rotation.keys
+
+
+async def test_key_that_an_operator_configures_during_a_rotation_is_not_replaced(rotation):
+    rotation.lags = True
+    await rotation.rotate()
+    rotation.configured = "manual"
+    rotation.lags = False
+    await advance(rotation, root_rotation.TASK_SECONDS)
+    await advance(rotation, 600)
+    assert (rotation.configured, rotation.keys) == ("manual", {"k0"})
+
+
+async def test_second_request_continues_a_pending_rotation_without_creating_a_key(rotation):
+    rotation.lags = True
+    for _ in range(2):
+        await rotation.rotate()
+    assert (rotation.configured, rotation.keys) == ("k0", {"k0", "k1"})
+
+
+@pytest.mark.parametrize("overlap_seconds", [0.0, 600.0])
+async def test_node_that_is_no_longer_active_deletes_no_key(rotation, monkeypatch, overlap_seconds):
+    async def reject():
+        raise Unavailable("not active")
+
+    async def rotate_and_delete():
+        await rotation.rotate()
+        await advance(rotation, 600)
+
+    rotation.overlap_seconds = overlap_seconds
+    monkeypatch.setattr(rotation.system, "require_active", reject)
+    with pytest.raises(Unavailable, match="not active"):
+        await rotate_and_delete()
+    assert rotation.keys == {"k0", "k1"}

@@ -272,3 +272,20 @@ async def test_built_in_key_provider_and_assignment_are_protected(harness):
 async def test_id_token_cannot_outlast_the_publication_of_its_key(app):
     error = await app.harness.node.expect_error("update", "identity/oidc/client/app", id_token_ttl=86401)
     assert "greater than the verification_ttl" in str(error)
+
+
+async def test_access_token_is_rejected_by_another_provider_that_allows_its_client(app):
+    await app.harness.write("provider/q", allowed_client_ids="*")
+    access_token = (await app.tokens(await app.code()))[1]["access_token"]
+    assert (await app.claims(access_token, "q"))[0] == 401
+
+
+async def test_code_is_consumed_by_an_exchange_with_a_wrong_verifier(app):
+    code = await app.code(code_challenge=VERIFIER)
+    assert (await app.tokens(code, code_verifier=CHALLENGE))[0] == 400
+    assert (await app.tokens(code, code_verifier=VERIFIER))[0] == 400
+
+
+async def test_redirect_uri_must_match_a_registered_one_completely(app):
+    for uri in (f"{CALLBACK}/x", f"{CALLBACK}?x=1", CALLBACK[:-1], CALLBACK.replace("example", "example:8443")):
+        assert await app.code(redirect_uri=uri) == "invalid_redirect_uri"

@@ -418,3 +418,16 @@ async def test_revoke_rejects_a_serial_number_already_revoked_under_another_ca(p
     assert (await pki.body("update", "revoke", {"certificate": leaves[0]}))["state"] == "revoked"
     with pytest.raises(BadRequest, match="same serial number"):
         await pki.request("update", "revoke", {"certificate": leaves[1]})
+
+
+async def test_foreign_certificate_with_a_stored_serial_number_revokes_nothing(authority, issue):
+    issued = x509.load_pem_x509_certificate((await issue())["certificate"].encode())
+    key = ec.generate_private_key(ec.SECP256R1())
+    validity = (issued.not_valid_before_utc, issued.not_valid_after_utc)
+    builder = x509.CertificateBuilder(issued.issuer, issued.subject, key.public_key(), issued.serial_number, *validity)
+    certificate = builder.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()
+    private_key = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    for path in ("revoke", "revoke-with-key"):
+        with pytest.raises(BadRequest, match="unable to verify signature"):
+            await authority.request("update", path, {"certificate": certificate, "private_key": private_key})
+    assert await read_revoked_serials(authority) == set()

@@ -72,3 +72,32 @@ def test_invalid_validity_request_is_rejected_by_its_rule(role, fields, limits, 
 def test_capped_ttl_gives_a_warning():
     validity = compute_validity(Role(max_ttl=86400), ValidityRequest(ttl=172800), LIMITS, NOW)
     assert validity.warnings == ('TTL "48h0m0s" is longer than permitted maxTTL "24h0m0s", so maxTTL is being used',)
+
+
+@pytest.mark.parametrize(
+    ("role", "limits"),
+    [
+        ({}, {"issuer_not_after": NOW + 100}),
+        ({}, {"issuer_not_after": NOW + 100, "behavior": "always_enforce_err"}),
+        ({"not_after_bound": format_offset(100)}, {}),
+        ({"not_after_bound": "ttl-limited", "ttl": 500, "max_ttl": 100}, {}),
+    ],
+)
+def test_not_after_may_reach_its_bound_but_not_exceed_it_by_a_second(role, limits):
+    def compute(seconds):
+        request = ValidityRequest(not_after=format_offset(seconds))
+        return compute_validity(Role(**role), request, replace(LIMITS, **limits), NOW)
+
+    assert compute(100).ends == NOW + 100
+    with pytest.raises(IssuanceRejected):
+        compute(101)
+
+
+def test_not_after_of_the_role_overrides_that_of_the_request():
+    request = ValidityRequest(not_after=format_offset(5000))
+    assert compute_validity(Role(not_after=format_offset(50)), request, LIMITS, NOW).ends == NOW + 50
+
+
+@pytest.mark.parametrize(("role", "ttl"), [({"max_ttl": 100}, 101), ({"max_ttl": 100, "ttl": 101}, 0)])
+def test_ttl_one_second_above_max_ttl_is_capped(role, ttl):
+    assert compute_validity(Role(**role), ValidityRequest(ttl=ttl), LIMITS, NOW).ends == NOW + 100

@@ -1,0 +1,55 @@
+"""The past state of a secret and the plan of its undo, at their boundaries."""
+
+import pytest
+from msgspec.structs import replace
+
+from strongroom_node.engines.kv.record import Gap, SecretMetadata, SecretVersion
+from strongroom_node.engines.kv.undo_plan import PastState, Problem, Step, find_past_state, plan_undo_to_time
+
+NOW = 100
+
+
+def build_secret(*versions, current=0, **fields):
+    return SecretMetadata("id", 10, 10, current=current or len(versions), versions=versions, **fields)
+
+
+@pytest.mark.parametrize(
+    ("secret", "versions_by_time"),
+    [
+        (build_secret(SecretVersion(10), SecretVersion(20)), {9: 0, 10: 1, 19: 1, 20: 2}),
+        (build_secret(SecretVersion(10, deleted=20)), {19: 1, 20: 0}),
+        (build_secret(SecretVersion(10, destroyed=True, destroyed_at=20)), {19: 1, 20: 0}),
+        (build_secret(SecretVersion(10), gaps=(Gap(1, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
+        (build_secret(SecretVersion(10), gaps=(Gap(0, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
+        (build_secret(SecretVersion(10), SecretVersion(15), gaps=(Gap(1, 20, 30),)), {25: 2}),
+    ],
+    ids=["written", "deleted", "destroyed", "undeleted", "restored", "gap of another version"],
+)
+def test_change_is_part_of_the_past_state_from_its_own_time_on(secret, versions_by_time):
+    assert {time: find_past_state(secret, time, NOW).version for time in versions_by_time} == versions_by_time
+
+
+def test_history_is_complete_from_the_end_of_the_last_dropped_gap():
+    secret = build_secret(SecretVersion(10), gaps_known_from=30)
+    assert find_past_state(secret, 29, NOW) == PastState(problem=Problem.HISTORY_INCOMPLETE)
+    assert find_past_state(secret, 30, NOW) == PastState(1)
+
+
+def test_snapshot_replaces_a_destroyed_version_only_with_that_version_of_that_secret():
+    destroyed = SecretVersion(20, destroyed=True, destroyed_at=50)
+    live = build_secret(SecretVersion(10), destroyed, SecretVersion(40))
+    archived = build_secret(SecretVersion(10), SecretVersion(20))
+    plan = plan_undo_to_time(live, None, 25, NOW, archived, 30)
+    assert (plan.step, plan.version, plan.is_from_snapshot) == (Step.ROLL_BACK, 2, True)
+    for other in (replace(archived, created=5), build_secret(SecretVersion(10))):
+        assert plan_undo_to_time(live, None, 25, NOW, other, 30).problem is Problem.DESTROYED
+
+
+@pytest.mark.parametrize(
+    ("first_live_version", "archive_time", "problem"), [(2, 15, None), (3, 24, Problem.TRIMMED), (3, 25, None)]
+)
+def test_earlier_snapshot_replaces_a_trimmed_version_only_if_no_version_lies_between(
+    first_live_version, archive_time, problem
+):
+    live = build_secret(SecretVersion(40), current=first_live_version)
+    assert plan_undo_to_time(live, None, 25, NOW, build_secret(SecretVersion(10)), archive_time).problem is problem
