@@ -7,9 +7,12 @@ from types import SimpleNamespace
 import pytest
 from support.harness.clocks import ManualClock
 
+from strongroom_client.errors import RequestRejected
 from strongroom_node.agent.proxy.eviction import Eviction
 from strongroom_node.agent.proxy.lease_cache import LeaseCache
+from strongroom_node.agent.proxy.lease_record import build_record
 from strongroom_node.agent.proxy.messages import ProxyRequest, build_response
+from strongroom_node.agent.proxy.watchers import TokenWatchers
 
 TTL_SECONDS = 300
 LEASE = {"lease_id": "db/creds/a/1", "lease_duration": TTL_SECONDS, "renewable": True}
@@ -73,3 +76,66 @@ async def test_orphan_is_renewed_but_not_served_if_its_creator_is_revoked_during
     await issue(cache, "auth/token/create-orphan", ORPHAN, lambda: cache.evict(Eviction("token", "auto")))
     assert cache.look_up("key") is None
     assert [record.token for record in cache.list_records()] == ["orphan"]
+
+
+async def test_lease_is_not_served_at_the_moment_of_its_expiry(cache, clock):
+    clock.advance(TTL_SECONDS)
+    assert cache.look_up("key") is None
+
+
+@pytest.mark.parametrize(
+    ("eviction", "is_evicted"),
+    [
+        (Eviction("token", "auto"), True),
+        (Eviction("token", "auto", keeps_children=True), True),
+        (Eviction("token", "other"), False),
+        (Eviction("token_accessor", ""), False),
+        (Eviction("lease", "db/creds/a/1"), True),
+        (Eviction("lease_prefix", "db/creds"), True),
+        (Eviction("lease_prefix", "db/cred"), False),
+        (Eviction("request_path", "/v1/db"), True),
+        (Eviction("request_path", "/v1/db", namespace="team"), False),
+    ],
+)
+async def test_eviction_selects_the_same_leases_in_the_cache_and_in_flight(cache, clock, eviction, is_evicted):
+    cache.evict(eviction)
+    other = create_cache(clock)
+    await issue(other, "db/creds/a", LEASE, lambda: other.evict(eviction))
+    assert [each.look_up("key") is None for each in (cache, other)] == [is_evicted] * 2
+
+
+@pytest.mark.parametrize(
+    ("path", "envelope", "token", "is_cached"),
+    [
+        ("db/creds/a", LEASE, "auto", True),
+        ("db/creds/a", LEASE, "", False),
+        ("db/creds/a", LEASE | {"renewable": False}, "auto", False),
+        ("db/creds/a", LEASE | {"lease_duration": 0}, "auto", False),
+        ("sys/leases/renew", LEASE, "auto", False),
+        ("auth/a/login", ORPHAN, "", True),
+        ("auth/a/login", {"auth": ORPHAN["auth"] | {"num_uses": 1}}, "", False),
+        ("auth/a/login", {"auth": ORPHAN["auth"] | {"renewable": False}}, "", False),
+        ("auth/a/login", {"auth": ORPHAN["auth"] | {"lease_duration": 0}}, "", False),
+        ("team/sys/wrapping/unwrap", ORPHAN, "wrapping", False),
+        ("sys/mfa/validate", ORPHAN, "", False),
+    ],
+)
+def test_only_a_new_renewable_lease_or_unlimited_token_is_cached(path, envelope, token, is_cached):
+    request = ProxyRequest("PUT", f"/v1/{path}", (("X-Vault-Token", token),))
+    response = build_response(200, [("Content-Type", "application/json")], json.dumps(envelope).encode())
+    assert (build_record("key", request, response, 0.0) is not None) == is_cached
+
+
+@pytest.mark.parametrize(
+    ("status", "message", "is_invalid"),
+    [(403, "permission denied", True), (403, "1 error occurred: permission denied", False), (503, "sealed", False)],
+)
+async def test_token_counts_as_revoked_only_if_the_server_rejects_the_token_itself(status, message, is_invalid):
+    async def reject(*_arguments, **_options):
+        raise RequestRejected(message, status=status, errors=[message])
+
+    invalid_tokens = []
+    watchers = TokenWatchers(SimpleNamespace(request=reject), None)
+    watchers.on_invalid_token = invalid_tokens.append
+    await watchers.check_token("token", "")
+    assert invalid_tokens == (["token"] if is_invalid else [])

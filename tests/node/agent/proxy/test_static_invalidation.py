@@ -147,3 +147,45 @@ async def test_oldest_entry_is_evicted_once_the_responses_exceed_the_size_limit(
     await server.fill()
     await server.fill(build_request("GET", "secret/data/b"))
     assert not await server.is_hit()
+
+
+async def test_entry_is_not_served_while_its_watch_is_closed(server):
+    await server.fill()
+    server.is_open = False
+    assert not await server.is_hit()
+
+
+@pytest.mark.parametrize("token", ["hvb.batch", "b.batch"])
+async def test_response_to_a_batch_token_is_not_cached(server, token):
+    request = build_request("GET", "secret/data/a", token=token)
+    assert [await server.is_hit(request), await server.is_hit(request)] == [False, False]
+
+
+@pytest.mark.parametrize(("status", "is_dropped"), [(204, True), (400, False), (499, False), (500, True)])
+async def test_write_drops_the_entry_unless_the_server_rejected_it(server, status, is_dropped):
+    async def respond(_request):
+        return build_response(status)
+
+    await server.fill()
+    await server.cache.send(build_request("PUT", "secret/data/a"), respond)
+    assert await server.is_hit() != is_dropped
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "sys/namespaces/api-lock/lock",
+        "sys/mounts/secret",
+        "sys/auth/approle",
+        "sys/remount",
+        "sys/seal",
+        "sys/storage/raft/snapshot",
+        "sys/revoke-prefix/auth",
+        "sys/leases/revoke-prefix/auth",
+        "identity/entity/name/ann",
+    ],
+)
+async def test_write_that_can_withdraw_access_drops_every_entry(server, path):
+    await server.fill()
+    await server.cache.send(build_request("PUT", path, token="admin"), server.respond)
+    assert not await server.is_hit()
