@@ -6,6 +6,8 @@ import pytest
 from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
 from strongroom_node.namespaces import deletion, descendants
+from strongroom_node.namespaces.ledger import DueWork, WorkKind
+from strongroom_node.namespaces.scheduler import FAILURE_RETRY_SECONDS
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 
 
@@ -168,3 +170,59 @@ async def test_forced_deletion_removes_abandoned_leases_before_the_data_of_their
     await run_due_work(node)
     assert remaining_leases
     assert not any(remaining_leases)
+
+
+async def start_blocked_deletion(node):
+    """Start deleting `b`, whose lease cannot be revoked."""
+    await node.request("read", "b/accounts/creds")
+    node.accounts.is_down = True
+    await node.request("delete", "sys/namespaces/b")
+    await run_due_work(node)
+
+
+async def test_periodic_work_does_not_run_in_a_namespace_that_is_being_deleted(node, monkeypatch):
+    tree, test_task, visited = node.core.namespaces, asyncio.current_task(), []
+
+    async def run_hooks(_periodic):
+        if asyncio.current_task() is test_task:
+            visited.append(name)
+        return node.time + 3600
+
+    await start_blocked_deletion(node)
+    monkeypatch.setattr(type(node.core.periodic), "run_hooks", run_hooks)
+    for name in ("a", "b"):
+        await tree.scheduler._visit(DueWork(0.0, node.ids[name], WorkKind.PERIODIC, ""))
+    assert visited == ["a"]
+
+
+async def test_blocked_deletion_stays_due_even_if_none_of_its_leases_is(node, monkeypatch):
+    tree = node.core.namespaces
+    await start_blocked_deletion(node)
+    monkeypatch.setattr(type(node.core.components.expiration), "find_next_due", lambda *_, **__: node.time + 86400)
+    due = await tree.scheduler._process_leases(tree.store.get(node.ids["b"]))
+    assert due == pytest.approx(node.time + FAILURE_RETRY_SECONDS, abs=1)
+
+
+async def test_visit_that_started_before_a_deletion_makes_the_deletion_due_at_once(node):
+    tree = node.core.namespaces
+    before = tree.store.get(node.ids["b"])
+    await start_blocked_deletion(node)
+    assert await tree.scheduler._process_leases(before) <= node.time
+
+
+async def test_namespace_that_is_being_deleted_is_not_listed_for_user_interfaces(node):
+    await start_blocked_deletion(node)
+    assert (await node.request("read", "sys/internal/ui/namespaces")).data["keys"] == ["a/", "a/c/"]
+
+
+async def test_namespace_that_is_being_deleted_cannot_be_reached_from_its_parent(node):
+    await start_blocked_deletion(node)
+    assert node.core.components.descendants.find_within(node.ids["b"]) is None
+
+
+async def test_later_request_without_force_does_not_cancel_a_forced_deletion(node, monkeypatch):
+    await start_blocked_deletion(node)
+    monkeypatch.setattr(node.core.namespaces.scheduler, "_start_visit", lambda _work: False)
+    await node.request("delete", "sys/namespaces/b", force=True)
+    await node.request("delete", "sys/namespaces/b")
+    assert node.core.namespaces.store.get(node.ids["b"]).is_forced

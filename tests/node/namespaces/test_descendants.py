@@ -110,3 +110,27 @@ async def test_placeholder_of_vaults_cli_counts_as_an_omitted_unlock_key(node):
     await node.request("update", f"{LOCK}/a")
     await node.request("update", f"{UNLOCK}/a", unlock_key="(not set)")
     assert not (await node.request("read", "sys/namespaces/a")).data["locked"]
+
+
+async def test_lock_is_neither_replaced_from_its_own_level_nor_removed_without_sudo(node):
+    admin = await create_token(node, "a/")
+    operator = await create_token(node, "a/", 'path "sys/*" { capabilities = ["update"] }', "operator")
+    key = (await node.request("update", f"a/{LOCK}/c", admin)).data["unlock_key"]
+    assert "already locked" in str(await node.expect_error("update", f"a/{LOCK}/c", operator))
+    assert "provide unlock_key" in str(await node.expect_error("update", f"a/{UNLOCK}/c", operator))
+    await node.request("update", f"a/{UNLOCK}/c", operator, unlock_key=key)
+
+
+async def test_child_of_a_locked_namespace_cannot_be_unlocked_from_within(node):
+    key = (await node.request("update", f"{LOCK}/a/c")).data["unlock_key"]
+    await node.request("update", f"{LOCK}/a")
+    assert isinstance(await node.expect_error("update", f"a/c/{UNLOCK}", unlock_key=key), NamespaceLocked)
+
+
+async def test_namespace_reaches_only_itself_and_its_descendants(node):
+    tokens = {name: await create_token(node, f"{name}/") for name in node.ids}
+    with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
+        descendants = runtime.components.descendants
+        assert [name for name, each in node.ids.items() if descendants.find_within(each)] == ["a", "a/c"]
+        assert [name for name, token in tokens.items() if descendants.lookup_token(token)] == ["a", "a/c"]
+        assert descendants.find_within("root") is None
