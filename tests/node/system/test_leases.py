@@ -132,3 +132,13 @@ async def test_lease_id_in_the_body_cannot_override_the_authorized_path(users, p
     await users.policy("anna", f'path "{prefix}*" {{ capabilities = ["update"] }}')
     await users.request("update", path, await users.token("anna"), lease_id=lease_id)
     await users.request("read", "auth/token/lookup-self", token)
+
+
+async def test_prefix_in_the_query_needs_sudo_on_the_equivalent_path(users):
+    await login(users)
+    rules = 'path "sys/leases/lookup*" { capabilities = ["list", "sudo"] }'
+    await users.policy("p", rules + 'path "sys/leases/lookup/auth/up/*" { capabilities = ["list"] }')
+    token = await users.token("p")
+    assert (await users.request("list", "sys/leases/lookup", token, prefix="auth")).data["keys"]
+    error = await users.expect_error("list", "sys/leases/lookup", token, prefix="auth/up")
+    assert isinstance(error, errors.PermissionDenied)

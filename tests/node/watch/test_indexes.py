@@ -10,7 +10,9 @@ from hypothesis import strategies as st
 from support.harness.namespaces import Accounts
 from support.harness.node import running_node
 
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system import watch as endpoint
+from strongroom_node.tokens.record import encode_entry
 from strongroom_node.watch import indexes
 from strongroom_node.watch.indexes import fingerprint_listing
 
@@ -200,3 +202,44 @@ async def test_waiting_watch_is_denied_once_the_entity_of_its_token_is_disabled(
     task = await start_watch(node, auth.client_token, paths={"v1/a": await get_index(node, "v1/a")})
     await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
     assert (await task)["refused"] == {"v1/a": "permission denied"}
+
+
+@pytest.mark.parametrize(("cidr", "is_denied"), [("127.0.0.1/32", False), ("127.0.0.2/32", True)])
+async def test_waiting_watch_is_denied_once_its_address_is_outside_the_tokens_cidrs(node, cidr, is_denied):
+    await node.policy("watcher", 'path "v1/*" { capabilities = ["read"] }')
+    token = await node.token("watcher")
+    task = await start_watch(node, token, paths={"v1/a": 0})
+    components = node.core.components
+    entry = msgspec.structs.replace(components.tokens.lookup(token), bound_cidrs=(cidr,))
+    with components.scope.view("token/").transaction() as tx:
+        tx.put(f"id/{entry.key}", encode_entry(entry))
+    await tx.commit()
+    await node.request("update", "v1/a", x="1")
+    assert (await task)["refused"] == ({"v1/a": "permission denied"} if is_denied else {})
+
+
+async def test_watch_waits_for_at_most_ten_minutes(node):
+    assert (await watch(node, wait="600s", paths={"v1/a": None}))["changed"] == {"v1/a": 0}
+    with pytest.raises(BadRequest, match="between 0 and 600"):
+        await watch(node, wait="601s", paths={"v1/a": None})
+
+
+async def test_watch_is_rejected_for_a_token_with_limited_uses(node):
+    with pytest.raises(BadRequest, match="limited uses"):
+        await watch(node, await node.token("default", num_uses=5), paths={"v1/a": None})
+
+
+async def test_same_path_has_its_own_index_in_each_namespace(node):
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "team/sys/mounts/v1", type="kv")
+    await node.request("update", "v1/a", x="1")
+    changed = (await watch(node, paths={"v1/a": None, "team/v1/a": None}))["changed"]
+    assert changed["v1/a"] > changed["team/v1/a"] == 0
+
+
+async def test_watch_is_denied_by_a_rule_for_another_spelling_of_the_name(node):
+    rules = 'path "sys/policies/acl/*" { capabilities = ["read"] }'
+    await node.policy("watcher", rules + 'path "sys/policies/acl/hidden" { capabilities = ["deny"] }')
+    token = await node.token("watcher")
+    assert await get_index(node, "sys/policies/acl/Other", token) == 0
+    assert await get_index(node, "sys/policies/acl/Hidden", token) == "permission denied"

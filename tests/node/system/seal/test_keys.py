@@ -97,3 +97,11 @@ async def test_decode_token_rejects_oversized_input(node):
         "update", "sys/decode-token", "", encoded_token="A" * (1 << 20), otp="A" * (3 << 18)
     )
     assert (type(error), "longer than" in error.messages[0]) == (errors.BadRequest, True)
+
+
+async def test_raw_rejects_every_operation_on_recovery_raft_site_and_backup_keys():
+    names = ("recovery-config", "recovery-key", "raft/x", "config/site", "site/x", "shamir-kek", "backup/x")
+    async with running_node(raw_endpoint=True) as node:
+        for name in names:
+            for operation in ("read", "update", "delete", "list"):
+                assert "cannot access" in str(await node.expect_error(operation, f"sys/raw/core/{name}"))

@@ -1,0 +1,24 @@
+"""An audit search withholds the errors that may name a secret, and sees a denied path inside another one."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from strongroom_node.system.audit.deny_filter import AuditFilter
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+@pytest.mark.parametrize("path", ["sys/move", "sys/undo/", "sys/undo/snapshot", "sys/mounts"])
+def test_error_of_a_folder_tool_is_withheld(namespace, path):
+    access = SimpleNamespace(path=namespace + path, namespace=namespace, error="cannot read kv/hidden")
+    assert ("kv/hidden" in AuditFilter(None, None, ()).redact_error(access)) == (path == "sys/mounts")
+
+
+async def test_path_is_checked_by_the_path_that_it_carries(node):
+    await node.request("update", "sys/namespaces/team")
+    audit_filter = AuditFilter(node.core.components.router.find("sys/").engine, None, ())
+    revocations = ("renew", "revoke", "revoke-prefix", "revoke-force")
+    carriers = ("internal/ui/mounts", "import/secret", "leases/lookup", *revocations)
+    for carrier in (*carriers, *(f"leases/{action}" for action in revocations)):
+        for namespace in ("", "team/"):
+            assert audit_filter._get_carried_path(f"{namespace}sys/{carrier}/db/a") == f"{namespace}db/a"
