@@ -55,3 +55,9 @@ def test_arbitrary_bytes_decode_or_raise_command_invalid(command: bytes) -> None
 def test_oversized_command_is_rejected_before_decoding() -> None:
     with pytest.raises(CommandInvalid, match="large"):
         decode_write(bytes(COMMAND_BYTES_MAX + 1))
+
+
+@pytest.mark.parametrize("operation", [(b"\x00members", b"v"), (b"\x00\xff", None), (b"k", b""), (b"k", "v")])
+def test_invalid_operation_among_valid_ones_is_rejected(operation) -> None:
+    with pytest.raises(CommandInvalid):
+        decode_write(encode_write([(b"a", b"v"), operation, (b"z", None)]))

@@ -12,10 +12,13 @@ from strongroom_cluster import history as history_module
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.errors import LogTruncated
+from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
+from strongroom_cluster.record import KIND_NOOP, KIND_RESTORE
 from strongroom_cluster.store import open_store
 from strongroom_node.storages.registry import find_storage
+from strongroom_storage.backends.inmem import InmemBackend
 
 DURABLE = ["file", *(pytest.param(kind, marks=pytest.mark.integration) for kind in ("raft", "postgres", "mariadb"))]
 
@@ -112,3 +115,24 @@ def test_compaction_leaves_the_retained_bytes(tmp_path):
     assert journal.find_segment(journal.first_index) is not None
     assert journal.find_segment(journal.first_index - 1) is None
     journal.close()
+
+
+async def test_reader_never_continues_across_a_restore_or_beyond_the_applied_index():
+    stored = [
+        history_module.decode_typed_entry(index, 1, bytes([kind]))
+        for index, kind in enumerate((KIND_NOOP, KIND_RESTORE, KIND_NOOP, KIND_NOOP), 1)
+    ]
+
+    async def read_stored(first, last, _bytes_max):
+        return stored[first - 1 : last]
+
+    machine = StateMachine(InmemBackend())
+    for index in (1, 2, 3):
+        machine.apply_noop(index, 1)
+    history = history_module.LogHistory(machine, read_stored)
+    assert await history.read_after(0, 1 << 20) == stored[:1]
+    assert await history.read_after(2, 1 << 20) == stored[2:3]
+    with pytest.raises(LogTruncated):
+        await history.read_after(1, 1 << 20)
+    with pytest.raises(LogTruncated):
+        await history.read_entry(4)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.command import encode_write
 from strongroom_storage import codec
-from strongroom_storage.errors import CodecInvalid, InputRefused, KeyTooLong
+from strongroom_storage.errors import BarrierSealed, CodecInvalid, InputRefused, KeyTooLong
 from strongroom_storage.record_cache import RecordCache
 from strongroom_storage.view import StorageView
 
@@ -232,3 +232,34 @@ async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
     view.forget("some")
     view.get_checked("some", decoded.append)
     assert len(decoded) == 2
+
+
+@pytest.mark.parametrize(
+    ("method", "arguments"), [("size_of", ()), ("count", ()), ("list_changes", (None,)), ("table", (bytes, {}))]
+)
+async def test_metadata_is_not_readable_while_sealed(vault: Any, method: str, arguments: tuple) -> None:
+    vault.barrier.seal()
+    with pytest.raises(BarrierSealed):
+        getattr(vault.barrier.whole, method)("a", *arguments)
+
+
+async def test_table_and_changes_do_not_trust_record_indexes_after_the_store_is_replaced(vault: Any) -> None:
+    view = vault.barrier.whole
+    await vault.put("t/k", b"restored")
+    restored = vault.records()
+    await vault.put("t/k", b"current")
+    table = view.table("t/", bytes, {})
+    _, state = view.list_changes("t/", None)
+    vault.replace_records({**restored, b"t/k": vault.backend.get(b"t/k")[:8] + restored[b"t/k"][8:]})
+    vault.barrier.on_store_replaced()
+    assert view.table("t/", bytes, table)["k"].value == b"restored"
+    assert view.list_changes("t/", state)[0] == ["k"]
+
+
+async def test_cached_record_is_reloaded_if_its_index_decreases(vault: Any) -> None:
+    await vault.put("k", b"first")
+    earlier = vault.records()
+    await vault.put("k", b"second")
+    assert vault.barrier.whole.get_checked("k", bytes) == b"second"
+    vault.replace_records(earlier)
+    assert vault.barrier.whole.get_checked("k", bytes) == b"first"

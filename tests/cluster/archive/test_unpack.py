@@ -304,3 +304,25 @@ async def test_record_one_index_after_the_snapshot_is_rejected(stage):
     records[b"k"] = (store.applied_index + 1).to_bytes(8, "big") + b"\x00x"
     with pytest.raises(ArchiveInvalid, match="newer than"):
         stage.unpack(forge_archive(store, records.items()))
+
+
+async def test_archive_whose_state_has_another_term_than_its_metadata_is_rejected(stage):
+    store = await create_store()
+    records = [(key, stored) for key, stored in store.backend.open_read_view().items() if layout.is_archived(key)]
+    with pytest.raises(ArchiveInvalid, match="index or term differs"):
+        stage.unpack(forge_archive(store, records, (store.applied_index, 2)))
+
+
+async def test_force_does_not_restore_a_format_that_some_nodes_cannot_read(stage):
+    data = build_archive(await create_store(), version=LATEST_FORMAT)
+    with pytest.raises(ArchiveInvalid, match="upgrade all of them first"):
+        stage.unpack(data, format=LATEST_FORMAT - 1, is_forced=True)
+
+
+async def test_record_one_index_after_the_restore_index_is_capped(stage):
+    store = await create_store()
+    stage.unpack(build_archive(store), index=store.applied_index - 1)
+    backend = stage.open()
+    record = backend.get(b"logical/4")
+    backend.close()
+    assert int.from_bytes(record[:8], "big") == store.applied_index - 1

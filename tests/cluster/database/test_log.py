@@ -1,0 +1,113 @@
+"""When a database log may serve reads as the leader, compete for leadership, and apply fetched entries."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.follower import DatabaseFollower
+from strongroom_cluster.database.log import DatabaseLog
+from strongroom_cluster.database.port import LogEntry
+
+
+class FakeDatabase:
+    """A connector and its session, which returns `row` and one of `pages` for each fetch."""
+
+    is_open = knows_position = True
+    history = "h"
+
+    def __init__(self, term=7, last_index=0, pages=()):
+        self.audible = asyncio.Event()
+        self.audible.set()
+        self.row = LeaderRow(term, "a", "a:1", 0.0, True, last_index)
+        self.pages = list(pages)
+        self.on_query = lambda: None
+
+    async def open(self):
+        return self
+
+    def record_format(self, _format):
+        pass
+
+    async def read_leader_row(self, *, proves):
+        assert proves
+        self.on_query()
+        return self.row
+
+    async def fetch_entries(self, _after):
+        return self.row, [LogEntry(index, 7, b"") for index in self.pages.pop(0)]
+
+
+class FakeCopy:
+    def __init__(self):
+        self.machine = SimpleNamespace(applied_index=0)
+        self.applied = []
+
+    def record_history(self, _history):
+        pass
+
+    def apply(self, index, _term, _data):
+        self.applied.append(index)
+        self.machine.applied_index = index
+
+
+def create_log(database, lease):
+    copy = FakeCopy()
+    copy.machine.applied_index = 5
+    log = DatabaseLog(database, copy, lease, "a", on_failure=pytest.fail, load=pytest.fail, cleaning=None)
+    log._on_applied()
+    return log
+
+
+@pytest.mark.parametrize(("term", "index"), [(6, None), (7, 5), (8, 5), (9, None)])
+async def test_leadership_is_proved_only_by_a_row_with_one_of_its_own_terms(term, index):
+    log = create_log(FakeDatabase(term), SimpleNamespace(since=7, term=8))
+    assert await log._prove_leadership() == index
+
+
+async def test_leadership_is_not_proved_if_it_is_lost_and_regained_during_the_query():
+    database, lease = FakeDatabase(8), SimpleNamespace(since=7, term=7)
+    database.on_query = lambda: vars(lease).update(since=9, term=9)
+    assert await create_log(database, lease)._prove_leadership() is None
+
+
+@pytest.mark.parametrize(("is_applied", "since", "index"), [(True, 7, 5), (False, 7, None), (True, 9, None)])
+async def test_leadership_is_proved_only_if_it_lasts_until_the_last_entry_is_applied(is_applied, since, index):
+    lease = SimpleNamespace(since=7, term=7)
+    log = create_log(FakeDatabase(last_index=6), lease)
+
+    async def wait_until_applied(awaited_index, _seconds):
+        assert awaited_index == 6
+        lease.since = since
+        return is_applied
+
+    log.wait_until_applied = wait_until_applied
+    assert await log._prove_leadership() == index
+
+
+async def test_node_campaigns_only_while_it_is_allowed_to_and_every_condition_holds():
+    log = create_log(FakeDatabase(), SimpleNamespace(since=0, term=0))
+    log.add_campaign_condition(lambda: True)
+    assert not log._may_campaign()
+    log.start_campaigning()
+    assert log._may_campaign()
+    log.add_campaign_condition(lambda: False)
+    assert not log._may_campaign()
+
+
+@pytest.mark.parametrize(
+    ("pages", "knows_position", "applied"),
+    [([[1, 2], [3]], True, [1, 2, 3]), ([[1, 3], [3]], True, [1, "snapshot"]), ([[1, 2, 3]], False, ["snapshot"])],
+    ids=["consecutive", "gap", "unverified copy"],
+)
+async def test_follower_applies_all_consecutive_entries_and_otherwise_loads_a_snapshot(pages, knows_position, applied):
+    database, copy = FakeDatabase(last_index=3, pages=pages), FakeCopy()
+    database.knows_position = knows_position
+
+    async def load(_session):
+        copy.applied.append("snapshot")
+        copy.machine.applied_index = 3
+
+    await DatabaseFollower(database, copy, lambda: None, load).apply_new_entries()
+    assert copy.applied == applied

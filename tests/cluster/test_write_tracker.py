@@ -1,0 +1,50 @@
+"""A request may be retried only if it had no effect, and may not build on a write that failed."""
+
+import asyncio
+
+import pytest
+
+from strongroom_cluster.write_tracker import RequestWrites
+from strongroom_storage.errors import CommitUnknown, LogFull, NotActive
+from strongroom_storage.write_future import WriteFuture
+
+EFFECTS = [{"index": 1}, {"pending": 1}, {"is_uncertain": True}, {"has_acted": True}]
+
+
+def build_failed_write(error):
+    future = WriteFuture()
+    future.fail(error)
+    return future
+
+
+@pytest.mark.parametrize("effect", EFFECTS)
+async def test_request_with_any_effect_is_not_retried_after_a_write_that_it_read_fails(effect):
+    writes = RequestWrites(basis=build_failed_write(NotActive("standby")), **effect)
+    assert not writes.has_no_effect
+    with pytest.raises(CommitUnknown):
+        await writes.wait_for_seen_writes()
+
+
+@pytest.mark.parametrize(("error", "expected"), [(CommitUnknown, NotActive), (LogFull, LogFull)])
+async def test_request_without_an_effect_fails_if_a_write_that_it_read_fails(error, expected):
+    writes = RequestWrites(basis=build_failed_write(error("failed")))
+    with pytest.raises(NotActive, match="not committed"):
+        writes.record_visible_writes(WriteFuture())
+    with pytest.raises(expected):
+        await writes.wait_for_seen_writes()
+
+
+async def test_write_with_an_unknown_outcome_stays_an_effect_after_a_later_rejection():
+    writes = RequestWrites()
+    for error, has_no_effect in ((NotActive, True), (CommitUnknown, False), (NotActive, False)):
+        future = WriteFuture()
+        writes.track_write(future)
+        assert not writes.has_no_effect
+        future.fail(error("failed"))
+        await asyncio.sleep(0)
+        assert writes.has_no_effect is has_no_effect
+
+
+async def test_traced_request_opens_no_transaction_after_leadership_was_interrupted():
+    with pytest.raises(NotActive, match="another leader"):
+        RequestWrites(request="r", is_over=lambda: True).record_visible_writes(WriteFuture())
