@@ -163,3 +163,37 @@ async def test_intent_cannot_be_renewed(harness, owner):
     await intent.begin()
     with pytest.raises(BadRequest, match="lease not found"):
         await harness.leases.renew(intent.lease_id, 0, None, lambda _: LIMITS)
+
+
+async def test_check_fails_once_the_revocation_has_claimed_the_intent(harness, owner):
+    intent = harness.intend(owner)
+    await intent.begin()
+    await harness.leases.removal.claim_intents([harness.leases.get_stored(intent.lease_id)])
+    with pytest.raises(Unavailable):
+        await intent.check()
+
+
+async def test_drop_keeps_an_intent_that_the_revocation_has_claimed(harness, owner):
+    intent = harness.intend(owner)
+    await intent.begin()
+    await harness.leases.removal.claim_intents([harness.leases.get_stored(intent.lease_id)])
+    await intent.drop()
+    assert is_stored(harness, intent.lease_id)
+
+
+async def test_intent_that_settled_after_the_sweep_read_it_is_not_claimed(harness, owner):
+    intent = harness.intend(owner)
+    await intent.begin()
+    due_intent = harness.leases.get_stored(intent.lease_id)
+    await intent.settle({})
+    assert await harness.leases.removal.claim_intents([due_intent]) == []
+
+
+async def test_shorten_never_extends_a_lease(harness, owner):
+    intent = harness.intend(owner, ttl=100)
+    intent.shorten(101, "of a limit")
+    assert intent.ttl == 100
+    intent.shorten(99, "of a limit")
+    await intent.settle({})
+    lease = harness.leases.get(intent.lease_id)
+    assert lease.expire_time == lease.due == harness.clock() + 99

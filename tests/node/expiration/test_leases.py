@@ -385,3 +385,33 @@ async def test_tidy_revokes_only_the_leases_whose_token_is_gone(harness):
     await harness.tokens.revoke(live.key)
     await revoke_all_due(harness.worker)
     assert harness.revoked == lease_ids[:2]
+
+
+async def test_lease_that_was_renewed_after_the_sweep_read_it_is_not_revoked(harness):
+    _, entry = await harness.token()
+    lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
+    due_lease = harness.leases.get_stored(lease_id)
+    await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
+    await harness.leases.removal.revoke_batch([due_lease], unchanged_only=True)
+    assert harness.revoked == []
+
+
+async def test_batch_revocation_deletes_only_the_leases_whose_secret_was_revoked(harness):
+    _, entry = await harness.token()
+    lease_ids = [(await harness.lease(entry)).secret.lease_id for _ in range(3)]
+    harness.failing[lease_ids[1]] = RuntimeError("rejected")
+    await harness.leases.removal.revoke_batch([harness.leases.get_stored(lease_id) for lease_id in lease_ids])
+    assert [lease_id for lease_id in lease_ids if harness.leases.get(lease_id)] == [lease_ids[1]]
+
+
+@pytest.mark.parametrize("error", [SystemUnreachable("no response"), RuntimeError("rejected")])
+async def test_failed_joint_revocation_deletes_no_lease(harness, error):
+    async def fail(_leases):
+        raise error
+
+    _, entry = await harness.token()
+    lease_ids = [(await harness.lease(entry)).secret.lease_id for _ in range(2)]
+    harness.revoke_together = fail
+    harness.failing["db/"] = error
+    await harness.leases.removal.revoke_batch([harness.leases.get_stored(lease_id) for lease_id in lease_ids])
+    assert all(harness.leases.get(lease_id) for lease_id in lease_ids)

@@ -16,6 +16,7 @@ from strongroom_node.lease_index.index import build_due_key
 from strongroom_node.lease_index.lease import Lease, encode_lease
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
+from strongroom_node.tokens.record import encode_entry
 
 
 async def test_sweep_revokes_expired_leases_and_returns_the_next_due_time(harness):
@@ -409,3 +410,15 @@ async def test_leases_stored_by_the_first_release_are_revoked(harness):
             await asyncio.sleep(0.001)
         task.cancel()
     assert len(harness.revoked) == 3
+
+
+async def test_resumed_revoke_orphan_spares_the_children(harness):
+    _, parent = await harness.token(ttl=10)
+    child, _ = await harness.token(parent)
+    with harness.tokens.view.transaction() as tx:
+        tx.put("id/" + parent.key, encode_entry(msgspec.structs.replace(parent, revoked="spare")))
+    await tx.commit()
+    harness.clock.advance(10)
+    await revoke_all_due(harness.worker)
+    assert harness.tokens.get_stored(parent.key) is None
+    assert harness.tokens.lookup(child).is_orphan

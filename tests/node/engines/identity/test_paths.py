@@ -325,3 +325,27 @@ async def test_merge_cannot_re_enable_a_disabled_entity(identity):
         await identity.request("update", "entity/merge", {"from_entity_ids": [bad], "to_entity_id": good})
     await identity.request("update", "entity/merge", {"from_entity_ids": [good], "to_entity_id": bad})
     assert (await identity.body("read", f"entity/id/{bad}"))["disabled"] is True
+
+
+@pytest.mark.parametrize("position", [0, 1])
+async def test_one_disabled_entity_among_the_sources_rejects_the_whole_merge(identity, position):
+    target = await create(identity, "entity", name="target")
+    sources = [await create(identity, "entity", name=f"s{n}", disabled=n == position) for n in range(2)]
+    with pytest.raises(BadRequest, match="disabled"):
+        await identity.request("update", "entity/merge", {"from_entity_ids": sources, "to_entity_id": target})
+    assert not (await identity.body("read", f"entity/id/{target}"))["merged_entity_ids"]
+
+
+async def test_update_that_omits_disabled_keeps_an_entity_disabled(identity):
+    entity_id = await create(identity, "entity", name="ann", disabled=True)
+    await identity.request("update", f"entity/id/{entity_id}", {"metadata": {"team": "red"}})
+    assert (await identity.body("read", f"entity/id/{entity_id}"))["disabled"] is True
+
+
+@pytest.mark.parametrize("kind", ["entity", "group"])
+async def test_id_in_the_body_does_not_redirect_a_write_to_another_record(identity, kind):
+    allowed = await create(identity, kind, name="allowed")
+    other = await create(identity, kind, name="other")
+    for path in (f"{kind}/id/{allowed}", f"{kind}/name/allowed"):
+        await identity.request("update", path, {"id": other, "policies": ["admin"]})
+    assert not (await identity.body("read", f"{kind}/id/{other}"))["policies"]

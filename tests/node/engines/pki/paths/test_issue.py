@@ -13,6 +13,7 @@ from support.harness.node import running_node
 from strongroom_node.engines.pki import issuance
 from strongroom_node.engines.pki.inventory import build_index_keys, extract_indexed_names
 from strongroom_node.engines.pki.paths import issue
+from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.x509 import csr as csr_parser
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
@@ -22,6 +23,7 @@ from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.request import Operation, Request
 
 ROLE = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec", "ttl": "24h"}
 
@@ -347,3 +349,19 @@ async def test_sign_self_issued_rejects_a_leaf_and_an_intermediate(authority):
             await authority.request(
                 "update", "root/sign-self-issued", {"certificate": certificate.public_bytes(Encoding.PEM).decode()}
             )
+
+
+def test_verbatim_role_keeps_the_ttl_limit_and_issuer_of_the_named_role():
+    request = Request(Operation.UPDATE, "pki/sign-verbatim/r")
+    role = issue.build_verbatim_role(request, Role(max_ttl=60, issuer_ref="second", generate_lease=True))
+    assert (role.max_ttl, role.issuer_ref, role.generate_lease) == (60, "second", True)
+
+
+@pytest.mark.parametrize(
+    ("allow_backdating", "bound", "expected"),
+    [(True, "permit", True), (False, "permit", False), (True, "duration", False), (True, "forbid", False)],
+)
+def test_verbatim_role_backdates_only_if_the_named_role_does(allow_backdating, bound, expected):
+    role = Role(allow_backdating=allow_backdating, not_before_bound=bound)
+    request = Request(Operation.UPDATE, "pki/sign-verbatim/r")
+    assert issue.build_verbatim_role(request, role).allow_backdating is expected
