@@ -2,7 +2,7 @@
 
 import asyncio
 
-from strongroom_cluster.notifications import LogNotifier
+from strongroom_cluster.notifications import LogNotifier, NotifyingLog
 from strongroom_cluster.port import LeadershipState
 
 
@@ -53,3 +53,11 @@ def test_error_in_an_apply_listener_fails_the_node() -> None:
     notifier.set_applied_index(7, failures.append)
     notifier.set_applied_index(7, failures.append)
     assert [type(failure) for failure in failures] == [ZeroDivisionError]
+
+
+async def test_wait_until_applied_fails_for_the_index_after_the_applied_one() -> None:
+    class FixedLog(NotifyingLog):
+        applied_index = 5
+
+    assert await FixedLog().wait_until_applied(5, 0)
+    assert not await FixedLog().wait_until_applied(6, 0)

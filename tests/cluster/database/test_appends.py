@@ -94,3 +94,39 @@ async def test_append_that_keeps_failing_is_rejected_with_the_queued_ones(harnes
             with pytest.raises(ProposalRejected):
                 await queued[0]
     assert await leader.log.propose(write("small", b"v")) == 2
+
+
+def create_queue(append, until_applied=None):
+    """Create a queue whose lease appends one proposal at a time with `append`, and which stops once it is empty."""
+    lease = SimpleNamespace(term=7, batch_bytes_max=1, append=append)
+    queue = AppendQueue(lease, SimpleNamespace(machine=SimpleNamespace(applied_index=4)), bool, until_applied, None)
+    queue.stop()
+    return queue, lease
+
+
+async def test_proposal_queued_behind_a_rejected_one_is_not_appended():
+    appended = []
+
+    async def append(_first, entries):
+        appended.append(entries)
+        raise DatabaseRejected("rejected")
+
+    queue, _ = create_queue(append)
+    proposals = [queue.add(b"first"), queue.add(b"second")]
+    await queue.run()
+    assert len(appended) == 1
+    assert [type(proposal.exception()) for proposal in proposals] == [ProposalRejected] * 2
+
+
+async def test_entry_that_commits_as_leadership_is_lost_is_not_acknowledged_before_it_is_applied():
+    async def append(_first, _entries):
+        lease.term = 0
+        return 7
+
+    async def until_applied(index, _seconds):
+        return index <= 4
+
+    queue, lease = create_queue(append, until_applied)
+    proposal = queue.add(b"command")
+    await queue.run()
+    assert isinstance(proposal.exception(), ProposalTimedOut)

@@ -340,3 +340,11 @@ async def test_snapshot_that_does_not_fit_is_aborted_and_leaves_no_files(
     assert not (tmp_path / "new-snapshot").exists()
     backend.close()
     directory.unlock()
+
+
+@pytest.mark.parametrize(
+    "records", [[(b"a", b"1"), (b"a", b"2")], [(b"b", b"1"), (b"a", b"2")], [(b"a", b"1"), (b"b", b"")]]
+)
+def test_stream_with_a_repeated_key_a_wrong_order_or_an_empty_record_is_rejected(records) -> None:
+    with pytest.raises(SnapshotInvalid):
+        SnapshotParser().feed(b"".join(stream_snapshot(iter(records), 1, 1)))

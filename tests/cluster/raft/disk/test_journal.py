@@ -321,3 +321,43 @@ def test_untrusted_reserve_file_is_not_written_to(tmp_path: Path, kind: str) -> 
     assert other.read_bytes() == bytes(4096)
     assert (tmp_path / "ballot").stat().st_mode & 0o777 == 0o600
     assert vote_store.load() == (3, "n1")
+
+
+def test_journal_that_lacks_one_entry_at_either_end_does_not_open(tmp_path: Path) -> None:
+    journal = open_journal(tmp_path)
+    journal.restart_at(40, 3)
+    journal.close()
+    for index, message in ((39, "begins at 41"), (41, "ends at 40")):
+        storage = FileJournal(tmp_path / "journal", segment_bytes=SEGMENT_BYTES)
+        with pytest.raises(LogDiverged, match=message):
+            RaftJournal(storage, FileVoteStore(tmp_path / "ballot"), (index, 3))
+        storage.close()
+
+
+def test_truncated_restore_entry_is_no_longer_pending(tmp_path: Path) -> None:
+    journal = open_journal(tmp_path)
+    for index in (1, 2):
+        journal.add(b"\x03" + bytes(16), index, 1)
+    journal.deleteEntriesFrom(2)
+    journal.close()
+    assert journal.restores == [(1, bytes(16))]
+
+
+def test_trimming_keeps_unapplied_entries_and_the_last_committed_membership(tmp_path: Path) -> None:
+    journal = RaftJournal(FileJournal(tmp_path / "journal"), FileVoteStore(tmp_path / "ballot"), trailing_entries=1)
+    for index, data in enumerate((b"\x02old", b"\x02committed", b"\x00", b"\x02uncommitted", b"\x00"), 1):
+        journal.add(data, index, 1)
+    journal.setRaftCommitIndex(3)
+    journal.trim(3)
+    journal.close()
+    assert journal.base_index == 3
+    journal.deleteEntriesFrom(1)
+    assert journal.latest_members == (2, b"committed")
+
+
+def test_vote_in_a_term_that_was_entered_without_one_survives_a_restart(tmp_path: Path) -> None:
+    journal = open_journal(tmp_path)
+    journal.setCurrentTerm(4, None)
+    journal.setCurrentTerm(4, "n2")
+    journal.close()
+    assert FileVoteStore(tmp_path / "ballot").load() == (4, "n2")

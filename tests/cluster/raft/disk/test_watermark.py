@@ -9,13 +9,22 @@ import msgpack
 import pytest
 from cluster.raft.test_store import fill, read, start_cluster
 from sim.calm import calm, elected
+from sim.paused import PausedCluster
 from support.harness.faults.torn_journal import cut
 from support.harness.polling import wait_until
 
 from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.disk.vote_store import FileVoteStore
-from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark, LogEnd, MemoryWatermark
+from strongroom_cluster.raft.disk.watermark import (
+    EMPTY_LOG_END,
+    WATERMARK_FILE,
+    AckWatermark,
+    FileWatermark,
+    LogEnd,
+    MemoryWatermark,
+)
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_storage.errors import CommitUnknown, NotActive, StoreCorrupt
 
@@ -318,3 +327,31 @@ async def test_store_of_a_release_without_watermarks_opens(cluster) -> None:
     restarted = await cluster.start(name, bootstrap=False)
     assert await restarted.log.read_index() >= leader.applied_index
     assert FileWatermark(cluster.folder / name / WATERMARK_FILE).load()[0] == restarted.log.core.journal.end
+
+
+def test_watermark_of_missing_entries_is_not_lowered_until_the_log_reaches_it(tmp_path: Path) -> None:
+    mark = FileWatermark(tmp_path / WATERMARK_FILE)
+    mark.save_end(LogEnd(2, 10))
+    watermark = AckWatermark(mark, LogEnd(2, 9))
+    watermark.truncate_after(5)
+    for end in (LogEnd(2, 9), LogEnd(1, 99)):
+        watermark.advance(end)
+        watermark.restart(end)
+        assert watermark.is_missing
+        assert mark.load()[0] == LogEnd(2, 10)
+    watermark.restart(LogEnd(2, 10))
+    watermark.close()
+    assert not watermark.is_missing
+
+
+def test_node_that_lacks_acknowledged_entries_grants_no_vote_and_does_not_take_over() -> None:
+    paused = PausedCluster()
+    node, candidate = paused.followers
+    node.journal.acknowledged.is_missing = True
+    node.receive(paused.leader.name, wire.TimeoutNow(paused.term))
+    node.pump()
+    assert node.raft.term == paused.term
+    node.on_disconnected(paused.leader.name)
+    node.receive(candidate.name, wire.PreVoteRequest(paused.term + 1, paused.index, paused.term))
+    node.receive(candidate.name, wire.VoteRequest(paused.term + 1, paused.index, paused.term, True))
+    assert paused.take_sent(wire.Message) == [wire.PreVote(paused.term + 1, paused.term, False)]
