@@ -17,8 +17,8 @@ SECONDS_MAX = 20
 def run_schedule(seed: int) -> tuple[int, str, dict[str, int]]:
     """Run one schedule, and return its seed, the violation ('' if none) and the event counts."""
     world = World(seed)
-    signal.signal(signal.SIGALRM, _raise_timeout)
-    signal.alarm(SECONDS_MAX)
+    signal.signal(signal.SIGPROF, _raise_timeout)
+    signal.setitimer(signal.ITIMER_PROF, SECONDS_MAX)  # CPU time, because CI runs this at the lowest priority
     try:
         world.run()
     except Exception as error:
@@ -27,7 +27,7 @@ def run_schedule(seed: int) -> tuple[int, str, dict[str, int]]:
             traceback.print_exc()
         return seed, f"{type(error).__name__}: {error}", world.counts
     finally:
-        signal.alarm(0)
+        signal.setitimer(signal.ITIMER_PROF, 0)
     return seed, "", world.counts
 
 
