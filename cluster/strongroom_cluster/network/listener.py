@@ -93,13 +93,13 @@ class ClusterListener:
             return
         call.setblocking(False)
         who = f"{address[0]}:{address[1]}"
-        under_way = self._handshakes
-        is_crowded = under_way[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or under_way.total() >= HANDSHAKES_MAX
+        handshakes = self._handshakes
+        is_crowded = handshakes[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or handshakes.total() >= HANDSHAKES_MAX
         if is_crowded or len(self._open) >= CONNECTIONS_MAX:
             call.close()
             self.refusals.report_rejection("too many connections", who)
             return
-        under_way[address[0]] += 1
+        handshakes[address[0]] += 1
         newcomer = _ALPNDispatcher(self, who)
         answering = self._start_task(self._perform_handshake(newcomer, call))
         # Clean up in a callback, because the task may be canceled before it starts.

@@ -210,11 +210,11 @@ class Elections:
         self._configuration.discard_unwritten()
         journal, events = self._context.journal, self._context.events
         if self._is_leader_fresh:
-            reason = "a leader is heard"
+            reason = "a leader is active"
         elif message.term <= self._raft.term:
             reason = "its term is old"
         elif journal.acknowledged.is_missing:
-            reason = "its own log has lost its end"
+            reason = "this node is missing acknowledged entries"
         elif (message.last_term, message.last_index) < (journal.last_term, journal.last_index):
             reason = "its log is behind"
         else:

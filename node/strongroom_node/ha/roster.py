@@ -31,7 +31,9 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
     version: str = ""
     non_voter: bool = False
     trusts: str = ""
+    """The name of the latest cluster CA that the node trusts."""
     shows: str = ""
+    """The name of the cluster CA that signed the node's certificate."""
 
 
 def is_valid_record(record: NodeRecord) -> bool:

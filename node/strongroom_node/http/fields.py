@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as STRANGER_FORM_BYTES_MAX
+from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as UNAUTHENTICATED_FORM_BYTES_MAX
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.json_limits import (
     UNAUTHENTICATED_BYTES_MAX,
@@ -50,7 +50,7 @@ _decode_small: Final = msgspec.json.Decoder(float_hook=str).decode
 def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
     """Decode a small body, which needs no token. Raises WireError 400 or 413."""
     if is_form(body, content_type):
-        return _read_form(body, STRANGER_FORM_BYTES_MAX)
+        return _read_form(body, UNAUTHENTICATED_FORM_BYTES_MAX)
     if len(body) > UNAUTHENTICATED_BYTES_MAX:
         raise WireError(413, BODY_TOO_LARGE)
     try:

@@ -300,15 +300,15 @@ class Rekey:
             self._key_store.barrier.require_unsealed()
 
 
-def require_replaceable(under_way: RekeyProgress | RootGeneration | None, name: str, *, is_entitled: bool) -> None:
+def require_replaceable(attempt: RekeyProgress | RootGeneration | None, name: str, *, is_entitled: bool) -> None:
     """Raise BadRequest if a ceremony is in progress that this caller may not replace."""
-    if under_way is not None and (under_way.is_guarded or not is_entitled):
+    if attempt is not None and (attempt.is_guarded or not is_entitled):
         raise BadRequest(f"{name} already in progress")
 
 
-def require_cancel_permission(under_way: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
+def require_cancel_permission(attempt: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
     """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
-    if under_way is not None and under_way.is_guarded and not is_entitled:
+    if attempt is not None and attempt.is_guarded and not is_entitled:
         raise PermissionDenied("this operation was started with a token, so canceling it requires a token")
 
 

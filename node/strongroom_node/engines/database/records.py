@@ -83,7 +83,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_unverified = bool(self.host) and (self.insecure_tls or self.tls_skip_verify)
         ca = "" if is_unverified else self.ca_cert or self.tls_ca
         return TLSFiles(
-            ca, self.tls_certificate, self.private_key, self.tls_server_name, takes_any=self.tls_skip_verify
+            ca, self.tls_certificate, self.private_key, self.tls_server_name, skip_verify=self.tls_skip_verify
         )
 
     def was_replaced(self, password: str) -> bool:

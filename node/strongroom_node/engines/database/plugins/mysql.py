@@ -331,7 +331,7 @@ def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
     """
     if not (tls.authority or tls.certificate):
         return mode, tls
-    if tls.takes_any:
+    if tls.skip_verify:
         return "require", replace(tls, authority="")
     return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 

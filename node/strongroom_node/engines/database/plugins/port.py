@@ -82,7 +82,7 @@ class TLSFiles:
     key: str = field(default="", repr=False)
     server_name: str = ""
     """The name expected in the server's certificate, if it differs from the host."""
-    takes_any: bool = False
+    skip_verify: bool = False
     """Whether to skip verification of the server's certificate."""
 
 

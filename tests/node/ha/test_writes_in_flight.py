@@ -107,7 +107,7 @@ async def test_request_that_depended_on_a_failed_write_is_retried(node, held, er
     assert await describe_outcome(second) == "version 2"
 
 
-async def test_dependent_request_also_fails_with_log_full(node, held):
+async def test_request_that_read_a_write_in_flight_also_fails_when_the_log_is_full(node, held):
     held.is_holding = True
     first = start_cas_write(node, 1)
     await held.until()
