@@ -13,7 +13,7 @@ pytestmark = pytest.mark.integration
 
 def run_in_child(code):
     """Run code that permanently changes its process in a child, and return the output."""
-    imports = "from strongroom_node.server import hardening\nfrom strongroom_storage import process_memory"
+    imports = "from strongroom_node.process import hardening\nfrom strongroom_storage import process_memory"
     command = [sys.executable, "-c", f"{imports}\n{code}"]
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout.strip()
 
