@@ -5,6 +5,7 @@ measures the time.
 """
 
 import asyncio
+import gc
 import sys
 
 import pytest
@@ -37,11 +38,13 @@ async def count_most_calls(request):
         handle = loop.call_soon(start_iteration)
 
     handle = loop.call_soon(start_iteration)
+    gc.disable()  # the finalizers of earlier tests' objects would count as calls
     sys.setprofile(count_call)
     try:
         await request
     finally:
         sys.setprofile(None)
+        gc.enable()
         handle.cancel()
     return max(calls)
 
