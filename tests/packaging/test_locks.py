@@ -10,7 +10,7 @@ pytestmark = pytest.mark.integration
 
 PROJECT = Path(__file__).resolve().parents[2]
 LOCKS = ("requirements/build.lock", "requirements/run.lock", "requirements/image.lock", "requirements/dev.lock")
-PUBLIC = {"pypi.org", "common/files.pythonhosted.org"}
+PUBLIC = {"pypi.org", "files.pythonhosted.org"}
 
 
 def requirements(name: str) -> dict[str, str]:
