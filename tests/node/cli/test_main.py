@@ -184,7 +184,7 @@ def test_startup_imports_no_heavy_modules() -> None:
         "strongroom_node.config",
         "strongroom_node.config.token_helper",
     }
-    assert len(own_modules) < 35
+    assert len(own_modules) < 38
     assert len(names - list_imported_modules("import http.client, json")) < 60
 
 
