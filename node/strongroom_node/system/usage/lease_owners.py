@@ -275,6 +275,7 @@ PATHS: Final = allow_in_namespaces(
         },
         update=revoke_owner_leases,
         sudo=True,
+        frees_storage=True,
         where=Where.ACTIVE,
         response_fields={
             "tokens": Int("The number of tokens that were revoked, without their children."),
