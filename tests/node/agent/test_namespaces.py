@@ -5,11 +5,14 @@ import secrets
 
 import pytest
 from support.harness.clients.agents import Application, add_leased_secret, running_agent
+from support.harness.polling import wait_until
 from support.servers.proxies import is_hit, running_proxy
 
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
+
+WATCH_TIMEOUT_SECONDS = 50  # less than the interval at which an unwatched secret is polled
 
 pytestmark = pytest.mark.integration
 
@@ -27,13 +30,6 @@ def create_tenant(dev_server, tmp_path):
     return create
 
 
-async def wait_until(condition) -> None:
-    """Wait for less than the interval at which an unwatched secret is polled."""
-    async with asyncio.timeout(50):
-        while not condition():
-            await asyncio.sleep(0.02)
-
-
 @pytest.mark.parametrize("block", ["vault", "method"])
 async def test_the_agent_logs_in_renders_and_watches(create_tenant, block):
     name, app = create_tenant()
@@ -42,12 +38,12 @@ async def test_the_agent_logs_in_renders_and_watches(create_tenant, block):
     templates = app.template("value", app.value_of("a")), app.template("lease", add_leased_secret(app))
     auth = app.auto_auth(app.sink(), method=setting.get("method", ""))
     async with running_agent(app.configure(auth, *templates, vault=setting.get("vault", ""))):
-        await wait_until(lambda: app.read("value") == "first" and app.read("lease"))
+        await wait_until(lambda: app.read("value") == "first" and app.read("lease"), WATCH_TIMEOUT_SECONDS)
         app.put("a", "second")
-        await wait_until(lambda: app.read("value") == "second")
+        await wait_until(lambda: app.read("value") == "second", WATCH_TIMEOUT_SECONDS)
         lease_id = app.read("lease")
         app.write("sys/leases/revoke", lease_id=lease_id)
-        await wait_until(lambda: app.read("lease") != lease_id)
+        await wait_until(lambda: app.read("lease") != lease_id, WATCH_TIMEOUT_SECONDS)
 
 
 async def test_the_proxy_caches_each_namespace_separately(create_tenant, app):
