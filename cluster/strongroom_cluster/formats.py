@@ -13,7 +13,7 @@ import msgspec
 # The format of the first release, which rejects messages with extra fields and stops at an unknown kind of log entry.
 OLDEST_FORMAT: Final = 1
 # Increment this with the first change after a release that depends on whether all members can read it.
-LATEST_FORMAT: Final = 3
+LATEST_FORMAT: Final = 4
 
 
 class WireMessage(msgspec.Struct, frozen=True, array_like=True):
