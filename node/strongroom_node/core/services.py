@@ -7,6 +7,7 @@ from typing import Any
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.mounts.plugins import find_installed_plugins
 from strongroom_node.core.mounts.router import PathTables
 from strongroom_node.core.settings import ClusterSettings
@@ -50,6 +51,7 @@ class NodeServices:
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
         self.monotonic = monotonic
+        self.hold = TakeoverHold(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_work = ThreadPool("engine", ENGINE_THREADS)
         self.long_work = ThreadPool("long", ENGINE_THREADS)

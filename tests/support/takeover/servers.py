@@ -9,6 +9,7 @@ import sys
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -112,6 +113,7 @@ class Source(API):
             find_program("vault", "vault") if self.product == "vault" else Path(sys.executable).with_name("bao")
         )
         self.seal = self.storage = self.settings = ""
+        self._observers = []
         if self.product == "openbao":
             self.seal = f'seal "static" {{\ncurrent_key_id = "one"\ncurrent_key = "{"11" * 32}"\n}}'
             self.settings = "unsafe_allow_api_audit_creation = true"
@@ -175,6 +177,11 @@ class Source(API):
             self._root.post("sys/unseal", key=key)
         retry(lambda: self._root.call("GET", "sys/health"))
 
+    def observe_on_hold(self, observe):
+        """Return a Future of `observe(server)`, which runs after a restart on hold. The reference has no hold."""
+        self._observers.append((observe, Future()))
+        return self._observers[-1][1]
+
     def freeze(self):
         """Take the snapshot if the storage is Raft, stop the server, and return the command's flags for the source."""
         flags = [f"-from-config={self.directory}/old.hcl"] if self.seal or self.storage else []
@@ -202,14 +209,21 @@ class Source(API):
         return self._hand_over(self.token, {"omitted": [], "changed": []}, is_reference=True)
 
     def take_over(self):
-        """Convert the backup with consent to every omission, and start Strongroom."""
+        """Convert the backup with consent to every omission, start Strongroom, restart it on hold, and activate it."""
         flags = [f"-config={self.directory}/new.hcl", "-format=json", *self.freeze()]
         self._configure("new", "", f'audit_file_dirs = ["{self.directory}"]\nunsafe_allow_api_audit_creation = true')
         consents = [f"-omit={entry['path']}" for entry in self._run_command(2, *flags)["omitted"]]
         report = self._run_command(0, *flags, *consents, "-yes")
         self._start("new", BINARY)
         self._unseal(self.keys)
-        return self._hand_over(self._generate_root(), report, is_reference=False)
+        root = self.with_token(self._generate_root(), "")
+        stop(self._process)
+        self._start("new", BINARY)
+        self._unseal(self.keys)
+        assert root.get("sys/takeover")["state"] == "held"
+        server = self._hand_over(root.token, report, is_reference=False)
+        root.post("sys/takeover/activate")
+        return server
 
     def _run_command(self, code, *flags):
         command = [BINARY, "operator", "takeover", *flags]
@@ -230,6 +244,8 @@ class Source(API):
     def _hand_over(self, token, report, is_reference):
         server = self.with_token(token)
         server.report, server.is_reference = report, is_reference
+        for observe, future in self._observers:
+            settle(future, observe, server)
         return server
 
 

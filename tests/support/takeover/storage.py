@@ -153,8 +153,8 @@ def list_reasons(report, section="omitted"):
 
 
 @asynccontextmanager
-async def taken_over(storage, tmp_path, configuration="", **options):
-    """Yield an unsealed node over the result, with its `report` and the extra root token `root`."""
+async def taken_over(storage, tmp_path, configuration="", hold=False, **options):
+    """Yield an unsealed node over the result, with its `report` and the extra root token `root`. `hold` skips activation."""
     options |= {"writes": True, "consents": _ConsentToAll()}
     report, data = await asyncio.to_thread(_take_over, storage, tmp_path, configuration, **options)
     node = Node(data)
@@ -164,6 +164,8 @@ async def taken_over(storage, tmp_path, configuration="", **options):
         for share in storage.shares[1:]:
             await node.core.seal_manager.unseal(UnsealBody(key=share))
         await node.core.components.tokens.create_root(token_id="root", path="auth/token/create", display_name="token")
+        if not hold:
+            await node.request("update", "sys/takeover/activate")
         yield node
     finally:
         await node.core.stop()

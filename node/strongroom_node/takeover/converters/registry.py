@@ -19,7 +19,7 @@ STEPS: Final = (
 )
 """Functions that take a `SourceNamespace`. Each runs for all namespaces, parents first, before the next one starts."""
 
-FINAL_STEPS: Final[tuple[str, ...]] = ()
+FINAL_STEPS: Final = ("core.hold:start_hold",)
 """Functions that take the `Conversion` and the finished report, after every record is accounted for."""
 
 

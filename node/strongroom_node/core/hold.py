@@ -1,0 +1,71 @@
+"""The hold after `operator takeover`: until it is activated, a cluster changes nothing in external systems.
+
+The records are shared between sites and part of every snapshot, so the hold goes wherever the converted state goes.
+"""
+
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import VALUE_BYTES_MAX
+
+_PREFIX: Final = "core/takeover/"
+_STATE_KEY: Final = "state"
+_REPORT_PREFIX: Final = "report/"
+_REPORT_CHUNK_BYTES: Final = VALUE_BYTES_MAX // 2
+"""A report has an entry for each omission, so it may not fit into one record."""
+
+
+class TakeoverState(msgspec.Struct, frozen=True):
+    """When the source was converted, and when the cluster was activated (0 while on hold), in Unix seconds."""
+
+    converted_at: float
+    activated_at: float = 0.0
+
+
+_decode_state: Final = msgspec.msgpack.Decoder(TakeoverState).decode
+
+
+class TakeoverHold:
+    """The stored state and report of a takeover, for all namespaces."""
+
+    def __init__(self, barrier: Barrier) -> None:
+        self._view = barrier.view(_PREFIX)
+
+    def get_state(self) -> TakeoverState | None:
+        """Return the state, or None if no takeover created this cluster. Raises BarrierSealed."""
+        return self._view.get_checked(_STATE_KEY, _decode_state)
+
+    def is_held(self) -> bool:
+        """Return whether the cluster waits for its activation. Raises BarrierSealed."""
+        state = self.get_state()
+        return state is not None and not state.activated_at
+
+    def read_report(self) -> dict[str, Any]:
+        """Return the report that the command printed."""
+        chunks = (self._view.get(_REPORT_PREFIX + name) or b"" for name in self._view.list_page(_REPORT_PREFIX))
+        return msgspec.json.decode(b"".join(chunks), type=dict[str, Any])
+
+    async def start(self, report: dict[str, Any], now: float) -> None:
+        """Store the report, and put the converted state on hold."""
+        encoded = msgspec.json.encode(report)
+        for number, offset in enumerate(range(0, len(encoded), _REPORT_CHUNK_BYTES)):
+            with self._view.transaction() as tx:
+                tx.put(f"{_REPORT_PREFIX}{number:06}", encoded[offset : offset + _REPORT_CHUNK_BYTES])
+            await tx.commit()
+        await self._store_state(TakeoverState(now))
+
+    async def activate(self, now: float) -> None:
+        """End the hold for good. A repeated call changes nothing. Raises BadRequest without a takeover."""
+        state = self.get_state()
+        if state is None:
+            raise BadRequest("there is nothing to activate: this cluster was not created by `operator takeover`")
+        if not state.activated_at:
+            await self._store_state(TakeoverState(state.converted_at, now))
+
+    async def _store_state(self, state: TakeoverState) -> None:
+        with self._view.transaction() as tx:
+            tx.put(_STATE_KEY, msgspec.msgpack.encode(state))
+        await tx.commit()

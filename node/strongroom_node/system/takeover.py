@@ -1,0 +1,46 @@
+"""`sys/takeover`: the report of `operator takeover`, and the end of the hold."""
+
+from typing import TYPE_CHECKING
+
+from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+async def read_takeover(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the state and the report. Raises NotFound if no takeover created this cluster."""
+    hold = engine.components.node.hold
+    state = hold.get_state()
+    if state is None:
+        raise NotFound
+    return Response(
+        data={
+            "state": "active" if state.activated_at else "held",
+            "converted_at": format_micros(micros(int(state.converted_at))),
+            "activated_at": format_micros(micros(int(state.activated_at))) if state.activated_at else None,
+            **hold.read_report(),
+        }
+    )
+
+
+async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
+    """End the hold."""
+    await engine.components.node.hold.activate(engine.components.now())
+
+
+PATHS = (
+    Path("takeover", read=read_takeover, help="Show whether a takeover is on hold, and its report."),
+    Path(
+        "takeover/activate",
+        update=activate_cluster,
+        sudo=True,
+        on_secondary=OnSecondary.NO_REDIRECT,
+        help="End the hold after a takeover, so that the cluster changes external systems. This cannot be undone.",
+    ),
+)
