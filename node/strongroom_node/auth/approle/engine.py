@@ -36,6 +36,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     secret_id_num_uses: int = 0
     secret_id_ttl: float = 0.0
     token: TokenParams = TokenParams()
+    uses_hmac: bool = False
+    """Whether secret IDs are hashed as in Vault. A takeover sets this, because Vault stores only their hashes."""
 
     def __repr__(self) -> str:
         """Omit the hash key and the role ID."""

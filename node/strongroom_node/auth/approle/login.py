@@ -80,7 +80,7 @@ def resolve_login_role(engine: AppRoleEngine, request: Request) -> str:
 async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
     """Renew a token with the role's current TTLs. Raise BadRequest if the role no longer exists."""
     token = request.auth
-    role = None if token is None else engine.get_role(token.meta.get("role_name", ""))
+    role = None if token is None else engine.get_role(token.meta.get("role_name", "").lower())
     if token is None or role is None:
         raise BadRequest("failed to renew entry: the role no longer exists")
     return Response(login=Renewal(token=role.token))

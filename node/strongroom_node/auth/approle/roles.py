@@ -48,6 +48,11 @@ def apply_role_fields(role: Role, request: Request) -> Role:
     role = apply_request_fields(
         role, request, secret_id_bound_cidrs=blocks, token=parse_token_params(request, role.token)
     )
+    return validate_role(role)
+
+
+def validate_role(role: Role) -> Role:
+    """Return the role unchanged. Raise BadRequest for invalid values or combinations."""
     if not 0 < len(role.role_id) <= ROLE_ID_CHARACTERS_MAX:
         raise BadRequest(f"role_id must have 1 to {ROLE_ID_CHARACTERS_MAX} characters")
     if role.secret_id_num_uses < 0:
@@ -57,11 +62,16 @@ def apply_role_fields(role: Role, request: Request) -> Role:
     return role
 
 
+def generate_secret_id_prefix() -> str:
+    """Generate the storage prefix for the secret IDs of a new role."""
+    return random_base62(_PREFIX_CHARACTERS)
+
+
 def _create_or_update_role(before: Role | None, request: Request) -> Role:
     if before is None:
         before = Role(
             role_id=random_uuid(),
-            folder=random_base62(_PREFIX_CHARACTERS),
+            folder=generate_secret_id_prefix(),
             hash_key=random_bytes(32),
             local_secret_ids=request.get("local_secret_ids", False),
         )

@@ -4,6 +4,7 @@ Within the mount, `secret-id/<folder>/<hash>` holds the record and `accessor/<fo
 IDs that expire also have an empty entry at `due/<milliseconds, 16 hexadecimal digits>/<folder>/<hash>`.
 """
 
+import hmac
 import math
 from hashlib import blake2b
 from typing import Final
@@ -43,8 +44,11 @@ def build_key(role: Role, secret_id: str) -> str:
     """Return a secret ID's storage key: its role's prefix and its keyed BLAKE2b-256 (RFC 7693, section 2.9).
 
     Reading the store therefore reveals no secret IDs, and the timing of a lookup does not show how close a guess was.
+    A role from Vault uses HMAC-SHA256 instead, also for new secret IDs, so that each secret ID has only one key.
     """
     text = secret_id.encode("utf-8", "surrogatepass")
+    if role.uses_hmac:
+        return f"{role.folder}/{hmac.digest(role.hash_key, text, 'sha256').hex()}"
     return f"{role.folder}/{blake2b(text, key=role.hash_key, digest_size=32).hexdigest()}"
 
 

@@ -8,7 +8,10 @@ ENGINES: Final[dict[str, str]] = {
 }
 """The module with the `CONVERTER` of each secrets engine, by our name of its type."""
 
-AUTH_METHODS: Final[dict[str, str]] = {}
+AUTH_METHODS: Final[dict[str, str]] = {
+    "approle": "auth.approle",
+    "userpass": "auth.userpass",
+}
 
 STEPS: Final = (
     "core.mounts:convert_mount_tables",

@@ -1,0 +1,135 @@
+"""The AppRole auth method.
+
+A secret ID is stored under `<HMAC of the role's name>/<HMAC of the secret ID>`, both with the role's `hmac_key`. The
+secret ID itself is not stored, so our role keeps that key and that hash function.
+"""
+
+import hashlib
+import hmac
+from typing import Any, Final
+
+from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, Role
+from strongroom_node.auth.approle.roles import generate_secret_id_prefix, validate_role
+from strongroom_node.auth.approle.secret_id_store import SecretID, put_secret_id
+from strongroom_node.auth.approle.secret_ids import METADATA_CHARACTERS_MAX
+from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.sdk.parsing.cidr import parse_blocks
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.converters.auth.token_fields import read_token_params
+from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+_SHARED: Final = "secret_id/"
+_LOCAL: Final = "secret_id_local/"
+_ACCESSORS: Final = {_SHARED: "accessor/", _LOCAL: "accessor_local/"}
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the roles, each followed by its secret IDs."""
+    spellings = _read_name_spellings(mount)
+    salt = b"" if (salt_record := mount.get("salt")) is None else salt_record.peek()
+    has_unknown_owners = False
+    for record in mount.scan("role/"):
+        prefixes: list[str] = []
+        with mount.item(f"role/{record.name}", "roles") as item:
+            fields = item.read_json(record)
+            name = record.name if fields.boolean("lower_case_role_name") else spellings.get(record.name, record.name)
+            digest = hmac.digest(fields.text("hmac_key").encode(), name.encode(), "sha256").hex()
+            prefixes = [f"{prefix}{digest}/" for prefix in _ACCESSORS]
+            role = _read_role(fields)
+            with omit_on_error("its name is not valid here, or another role has the same role_id"):
+                ROLES.put(item.tx, validate_name(record.name), None, role)
+        if item.is_carried:
+            _convert_secret_ids(mount, record.name, role, digest, salt)
+        elif prefixes:
+            mount.omit(item.path, "its role is omitted", *prefixes)
+        else:
+            has_unknown_owners = True
+    if has_unknown_owners:
+        mount.omit("role/", "these secret IDs may belong to a role that is unreadable", *_ACCESSORS)
+    # The remaining secret IDs belong to deleted roles, and the rest are indexes.
+    mount.discard(*_ACCESSORS, *_ACCESSORS.values(), "role_id/", "salt")
+
+
+def _read_name_spellings(mount: SourceMount) -> dict[str, str]:
+    """Return the role names with capitals, by their lower case. Before Vault 0.9, a name was hashed as it was typed."""
+    spellings = {}
+    for record in mount.scan("role_id/"):
+        with mount.item(f"role_id/{record.name}") as item:
+            name = item.read_json(record).text("name")
+            if name != name.lower():
+                spellings[name.lower()] = name
+            raise Obsolete
+    return spellings
+
+
+def _read_role(fields: JSONFields) -> Role:
+    prefix = fields.text("secret_id_prefix") or _SHARED
+    hash_key = fields.text("hmac_key").encode()
+    if prefix not in _ACCESSORS or not hash_key:
+        raise Omitted("its secret IDs are stored in an unknown way")
+    oldest_cidrs = tuple(filter(None, fields.text("bound_cidr_list").split(",")))
+    role = Role(
+        role_id=fields.text("role_id"),
+        folder=generate_secret_id_prefix(),
+        hash_key=hash_key,
+        uses_hmac=True,
+        bind_secret_id=fields.boolean("bind_secret_id"),
+        local_secret_ids=prefix == _LOCAL,
+        secret_id_bound_cidrs=parse_blocks(
+            fields.texts("secret_id_bound_cidrs", "bound_cidr_list_list") or oldest_cidrs
+        ),
+        secret_id_num_uses=fields.integer("secret_id_num_uses"),
+        secret_id_ttl=fields.seconds("secret_id_ttl"),
+        token=read_token_params(fields, "period", "policies"),
+    )
+    with omit_on_error(f"it has no constraint, or a role_id of more than {ROLE_ID_CHARACTERS_MAX} characters"):
+        return validate_role(role)
+
+
+def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: str, salt: bytes) -> None:
+    prefix = _LOCAL if role.local_secret_ids else _SHARED
+    for record in mount.scan(f"{prefix}{name_digest}/"):
+        with mount.item(f"role/{name}/secret-id", "secret_ids") as item:
+            fields = item.read_json(record)
+            accessor = fields.text("secret_id_accessor")
+            # Vault destroys the accessor's entry first, and rejects a secret ID without one.
+            if mount.get(_ACCESSORS[prefix] + hashlib.sha256(salt + accessor.encode()).hexdigest()) is None:
+                raise Obsolete
+            if 0 < fields.time("expiration_time") <= mount.conversion.now:
+                raise Obsolete
+            item.path = f"role/{name}/secret-id-accessor/{accessor}"
+            secret = _read_secret_id(fields, validate_name(accessor))
+            put_secret_id(item.tx, f"{role.folder}/{bytes.fromhex(record.name).hex()}", secret)
+            item.report_write_time(secret.updated)
+
+
+def _read_secret_id(fields: JSONFields, accessor: str) -> SecretID:
+    metadata = fields.text_map("metadata")
+    if sum(len(name) + len(value) for name, value in metadata.items()) > METADATA_CHARACTERS_MAX:
+        raise Omitted(f"its metadata has more than {METADATA_CHARACTERS_MAX} characters")
+    # Of two counts, Vault applies the lower one.
+    counts = [count for count in (fields.integer("secret_id_num_uses"), fields.integer("SecretIDNumUses")) if count]
+    if min(counts, default=0) < 0:
+        raise Omitted("its number of uses is negative")
+    return SecretID(
+        accessor=accessor,
+        created=fields.time("creation_time"),
+        updated=fields.time("last_updated_time"),
+        ttl=fields.seconds("secret_id_ttl"),
+        expires=fields.time("expiration_time"),
+        uses_left=min(counts, default=0),
+        metadata=metadata,
+        bound_cidrs=parse_blocks(fields.texts("cidr_list")),
+        token_bound_cidrs=parse_blocks(fields.texts("token_cidr_list")),
+    )
+
+
+def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
+    """Return no data: a renewal finds the role through the token's metadata, which has the same name."""
+    login.internal.ignore("role_name")
+    return {}
+
+
+CONVERTER: Final = MountConverter(convert, convert_login=convert_login)

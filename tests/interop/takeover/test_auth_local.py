@@ -1,0 +1,83 @@
+"""Passwords and secret IDs survive a takeover, with their limits."""
+
+import pytest
+from support.takeover.estates import estate
+from support.takeover.logins import assert_same_reads, build_token_fields, log_in, try_login, write_all
+
+pytestmark = pytest.mark.interop
+
+
+@estate
+def users(source):
+    source.post("sys/auth/people", type="userpass")
+    legacy = {"policies": "a", "ttl": 60, "max_ttl": 120, "bound_cidrs": "10.0.0.0/8"}
+    bodies = {
+        "users/ann": {"password": "secret", **build_token_fields(source)},
+        "users/remote": {"password": "secret", **legacy},
+    }
+    return write_all(source, "auth/people", bodies), log_in(source, "auth/people/login/ann", password="secret")
+
+
+def test_password_works_and_bound_cidrs_apply(server, users):
+    reads, before = users
+    assert_same_reads(server, reads)
+    after = log_in(server, "auth/people/login/ann", password="secret")
+    for name in ("policies", "metadata", "lease_duration", "num_uses"):
+        assert after[name] == before[name]
+    assert try_login(server, "auth/people/login/ann", password="wrong") == 400
+    assert try_login(server, "auth/people/login/remote", password="secret") == 403
+
+
+@estate
+def approles(source):
+    source.post("sys/auth/apps", type="approle")
+    limits = {"secret_id_bound_cidrs": ["127.0.0.0/8"], "secret_id_num_uses": 5, "secret_id_ttl": 7200}
+    bodies = {
+        "role/web": {"role_id": "web", **limits, **build_token_fields(source)},
+        "role/local": {"role_id": "local", "local_secret_ids": True, "policies": "a", "period": 600},
+        "role/open": {"role_id": "open", "bind_secret_id": False, "secret_id_bound_cidrs": ["127.0.0.1/32"]},
+    }
+    reads = write_all(source, "auth/apps", bodies)
+    restricted = {"metadata": '{"a":"b"}', "cidr_list": "127.0.0.1/32", "token_bound_cidrs": "127.0.0.1/32"}
+    secret_ids = {
+        "twice": ("web", {"num_uses": 2, "ttl": 3600, **restricted}),
+        "remote": ("web", {"cidr_list": "127.0.0.2/32"}),
+        "destroyed": ("web", {}),
+        "local": ("local", {}),
+    }
+    for name, (role, body) in secret_ids.items():
+        source.post(f"auth/apps/role/{role}/custom-secret-id", secret_id=name, **body)
+    source.post("auth/apps/role/web/secret-id/destroy", secret_id="destroyed")
+    auth = log_in(source, "auth/apps/login", role_id="web", secret_id="twice")
+    return reads, source.post("auth/apps/role/web/secret-id/lookup", secret_id="twice")["data"], auth
+
+
+def test_secret_id_keeps_its_accessor_expiry_and_remaining_uses(server, approles):
+    reads, before, auth = approles
+    assert_same_reads(server, reads)
+    path = "auth/apps/role/web/secret-id-accessor/lookup"
+    after = server.post(path, secret_id_accessor=before["secret_id_accessor"])["data"]
+    for name, value in before.items():
+        assert after[name][:19] == value[:19] if name.endswith("_time") else after[name] == value
+    assert log_in(server, "auth/apps/login", role_id="web", secret_id="twice")["metadata"] == auth["metadata"]
+    assert try_login(server, "auth/apps/login", role_id="web", secret_id="twice") == 400
+
+
+@pytest.mark.parametrize(
+    ("role_id", "secret_id", "status"),
+    [
+        ("local", "local", 200),
+        ("open", "", 200),
+        ("web", "local", 400),
+        ("web", "remote", 400),
+        ("web", "destroyed", 400),
+    ],
+)
+def test_secret_id_works_only_where_it_did_before(server, approles, role_id, secret_id, status):
+    assert try_login(server, "auth/apps/login", role_id=role_id, secret_id=secret_id) == status
+
+
+def test_carried_role_issues_new_secret_ids_and_rejects_duplicates(server, approles):
+    secret_id = server.post("auth/apps/role/local/secret-id")["data"]["secret_id"]
+    assert try_login(server, "auth/apps/login", role_id="local", secret_id=secret_id) == 200
+    assert server.status("POST", "auth/apps/role/local/custom-secret-id", secret_id="local") in {400, 500}
