@@ -4,6 +4,7 @@ from importlib import import_module
 from typing import Any, Final
 
 ENGINES: Final[dict[str, str]] = {
+    "database": "engines.external.database",
     "kv": "engines.kv",
 }
 """The module with the `CONVERTER` of each secrets engine, by our name of its type."""

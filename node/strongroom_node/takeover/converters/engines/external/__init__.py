@@ -1,0 +1,1 @@
+"""Converters of the engines that manage accounts in external systems."""

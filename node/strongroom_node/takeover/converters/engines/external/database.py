@@ -1,0 +1,189 @@
+"""The database engine: connections, roles, static roles and the leases of users."""
+
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.database import connections, credentials, roles, root, static_roles
+from strongroom_node.engines.database.address import parse_address
+from strongroom_node.engines.database.plugins import registry
+from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role, StaticRole, build_user_key
+from strongroom_node.engines.database.statements import parse_statements
+from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.engines.external.wal import (
+    STATIC_ROTATION,
+    PendingPasswords,
+    read_static_passwords,
+)
+from strongroom_node.takeover.converters.requests import build_request
+from strongroom_node.takeover.converters.rotation import compute_due_time, read_rotation_times, schedule_rotation
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.records import Outcome
+
+_DETAILS: Final = (
+    *("connection_url", "username", "password", "username_template", "password_authentication", "disable_escaping"),
+    *("max_open_connections", "max_idle_connections", "max_connection_lifetime"),
+    *("tls_ca", "tls_certificate", "private_key", "tls_certificate_key", "tls_server_name", "tls_skip_verify"),
+    *("host", "port", "tls", "insecure_tls", "ca_cert"),
+    *("self_managed", "auth_type", "service_account_json", "use_private_ip", "use_psc"),
+)
+"""The fields that Vault's plugins read from `connection_details`, where they are stored as the client sent them."""
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the connections, and then the roles of those that are carried."""
+    root_wal = PendingPasswords(mount, "rotateRootWALKey", "ConnectionName")
+    for record in mount.scan("config/"):
+        with mount.item(f"config/{record.name}", "connections") as item:
+            _convert_connection(mount, item, validate_name(record.name), item.read_json(record), root_wal)
+    for record in mount.scan("role/"):
+        with mount.item(f"roles/{record.name}", "roles") as item:
+            ROLES.put(item.tx, validate_name(record.name), None, _read_role(mount, item, item.read_json(record)))
+    static_wal = PendingPasswords(mount, STATIC_ROTATION, "role_name")
+    for record in mount.scan("static-role/"):
+        with mount.item(f"static-roles/{record.name}", "static_roles") as item:
+            _convert_static_role(mount, item, validate_name(record.name), item.read_json(record), static_wal)
+    root_wal.discard_rest()
+    static_wal.discard_rest()
+
+
+def _convert_connection(mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: PendingPasswords) -> None:
+    now = mount.conversion.now
+    config = _read_connection(fields, now)
+    password = fields.object("connection_details").raw("password")
+    pending = wal.take(item, name, lambda data: data.raw("OldPassword") == password).text("NewPassword")
+    config = replace(config, root=replace(config.root, next=pending))
+    CONFIGS.put(item.tx, name, None, config)
+    schedule_rotation(mount, item, root.ROTATE.name, name, compute_due_time(item, config, now), name)
+
+
+def _read_connection(fields: JSONFields, now: float) -> Config:
+    plugin_name = fields.text("plugin_name")
+    if plugin_name not in registry.list_names():
+        raise Omitted(f"the plugin {plugin_name} is not supported")
+    if (version := fields.text("plugin_version")) and "+builtin" not in version:
+        raise Omitted("it runs an external plugin")
+    details = fields.object("connection_details")
+    details.ignore("backend")  # Terraform sends it, and no plugin reads it
+    times = read_rotation_times(fields, now)
+    data = {name: details.raw(name) for name in _DETAILS} | {
+        "plugin_name": plugin_name,
+        "allowed_roles": fields.texts("allowed_roles"),
+        "root_rotation_statements": fields.texts("root_credentials_rotate_statements"),
+        "password_policy": fields.text("password_policy"),
+        "verify_connection": fields.boolean("verify_connection") or not fields.has("verify_connection"),
+        "skip_static_role_import_rotation": fields.boolean("skip_static_role_import_rotation"),
+        "disable_automated_rotation": fields.boolean("disable_automated_rotation"),
+        "rotation_period": times.period,
+        "rotation_schedule": times.schedule,
+        "rotation_window": times.window,
+    }
+    request = build_request(connections.PATHS, "config/{name}", data)
+    reason = "its address, root_rotation_statements or username_template is not accepted here"
+    with omit_on_error(f"{reason}: a URL must not name files, such as sslrootcert"):
+        return connections.update_connection(None, request)
+
+
+def _find_connection(mount: SourceMount, item: Item, name: str, prefix: str = "") -> Config | None:
+    """Return a connection, or None if it was deleted. If it is omitted, omit the item under the connection's entry."""
+    record = mount.get(f"config/{name}")
+    if record is not None and record.outcome is not Outcome.CARRIED:
+        item.path = f"{prefix}config/{name}"
+        raise Omitted("the connection is omitted")
+    return CONFIGS.get(mount.view, name)
+
+
+def _validate_statements(config: Config | None, *statement_lists: tuple[str, ...]) -> None:
+    if config is not None:
+        with omit_on_error("its statements cannot be parsed here"):
+            for statements in statement_lists:
+                parse_statements(statements, registry.load_plugin(config.plugin_name).dialect)
+
+
+def _read_statements(fields: JSONFields, name: str, *legacy_names: str) -> tuple[str, ...]:
+    """Read a list of statements, or else the single string of Vault before 0.10."""
+    statements = fields.object("statements")
+    legacy = statements.text(*legacy_names)
+    return statements.texts(name) or ((legacy,) if legacy else ())
+
+
+def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
+    config = _find_connection(mount, item, fields.text("db_name"))
+    fields.ignore("name")
+    role = Role(
+        db_name=fields.text("db_name"),
+        creation_statements=_read_statements(fields, "creation", "creation_statements", "creation_statments"),
+        revocation_statements=_read_statements(fields, "revocation", "revocation_statements"),
+        renew_statements=_read_statements(fields, "renewal", "renew_statements"),
+        rollback_statements=_read_statements(fields, "rollback", "rollback_statements"),
+        default_ttl=fields.seconds("default_ttl"),
+        max_ttl=fields.seconds("max_ttl"),
+        credential_config=_read_credential_config(fields),
+    )
+    _validate_statements(config, *(getattr(role, name) for name in roles.STATEMENTS))
+    return role
+
+
+def _read_credential_config(fields: JSONFields) -> dict[str, str]:
+    credential_type = fields.choice("credential_type", roles.CREDENTIAL_TYPES)
+    if credential_type != "password":
+        raise Omitted(f"the credential type {credential_type} is not supported")
+    policy = fields.object("credential_config").text("password_policy")
+    return {"password_policy": policy} if policy else {}
+
+
+def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: PendingPasswords) -> None:
+    now = mount.conversion.now
+    account = fields.object("static_account")
+    passwords = read_static_passwords(item, name, account, wal, now)
+    config = _find_connection(mount, item, fields.text("db_name"))
+    fields.ignore("name")
+    account.ignore("schedule", "revoke_user_on_delete")  # the parsed `rotation_schedule`, and a field without effect
+    times = read_rotation_times(account, now, is_required=True)
+    role = StaticRole(
+        db_name=fields.text("db_name"),
+        username=passwords.given.username,
+        rotation_period=times.period,
+        rotation_schedule=times.schedule,
+        rotation_window=times.window,
+        rotation_statements=fields.object("statements").texts("rotation"),
+        credential_config=_read_credential_config(fields),
+        passwords=passwords,
+        skip_import_rotation=fields.boolean("skip_import_rotation"),
+    )
+    _validate_statements(config, role.rotation_statements)
+    if config is not None and config.username == role.username:
+        item.report_change("its password is no longer rotated, because it is that of the connection's root user")
+    STATIC.put(item.tx, name, None, role)
+    due = compute_due_time(item, role, now, account.time("next_vault_rotation"))
+    schedule_rotation(mount, item, static_roles.ROTATE.name, name, due, role.db_name)
+
+
+def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> ConvertedLease:
+    """Convert the lease of a user, and record the user under its connection."""
+    role_name = lease.internal.text("role")
+    role = ROLES.get(mount.view, role_name)
+    db_name = lease.internal.text("db_name") or (role.db_name if role else "")  # Vault before 1.1 stored no db_name
+    username = lease.internal.text("username")
+    if not (db_name and username):
+        raise Omitted("it names no user or no connection")
+    config = _find_connection(mount, item, db_name, mount.entry.path)
+    internal: dict[str, Any] = {
+        "username": username,
+        "role": role_name,
+        "db_name": db_name,
+        "revocation_statements": lease.internal.texts("revocation_statements"),
+        "reassign_to": "",
+    }
+    if role is None or role.db_name != db_name:
+        _validate_statements(config, internal["revocation_statements"])
+    if config is not None:
+        internal["hosts"] = [f"{host}:{port}" for host, port in parse_address(config).address.hosts]
+    item.tx.at(mount.view).put(build_user_key(db_name, username), lease.id.encode())
+    return ConvertedLease(credentials.USER.name, internal, db_name)
+
+
+CONVERTER: Final = MountConverter(convert, convert_lease)

@@ -1,0 +1,76 @@
+"""An engine's write-ahead log in Vault: changes of an external system that may or may not have taken effect."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.errors import FormatInvalid
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.records import Record
+
+STATIC_ROTATION: Final = "staticRotationKey"
+
+
+class WALEntry(NamedTuple):
+    """One entry. `data` is not tracked, because an entry describes a change and restricts nothing."""
+
+    record: Record
+    kind: str
+    created: int
+    data: JSONFields
+
+
+def scan_wal(mount: SourceMount) -> Iterator[WALEntry]:
+    """Yield the entries that are not accounted for. An unreadable one is skipped, and later omitted as unknown."""
+    for record in mount.scan("wal/"):
+        try:
+            fields = JSONFields.decode(record.peek())
+            entry = WALEntry(record, fields.text("type"), fields.integer("created_at"), fields.object("data"))
+        except FormatInvalid:
+            continue
+        yield entry
+
+
+class PendingPasswords:
+    """The interrupted rotations of one kind, by the name of the role or connection that the field `owner` holds."""
+
+    def __init__(self, mount: SourceMount, kind: str, owner: str) -> None:
+        self._mount = mount
+        self._entries: defaultdict[str, list[WALEntry]] = defaultdict(list)
+        for entry in scan_wal(mount):
+            if entry.kind == kind:
+                self._entries[str(entry.data.raw(owner))].append(entry)
+
+    def take(self, item: Item, name: str, is_current: Callable[[JSONFields], bool]) -> JSONFields:
+        """Claim the newest current entry of an owner, and return its data; an empty object if there is none."""
+        entries = [entry for entry in self._entries.get(name, ()) if is_current(entry.data)]
+        if not entries:
+            return JSONFields(None)
+        newest = max(entries, key=lambda entry: entry.created)
+        item.claim(newest.record)
+        return newest.data
+
+    def discard_rest(self) -> None:
+        """Mark the other entries as obsolete: their rotations were completed or superseded."""
+        self._mount.discard(*(entry.record for entries in self._entries.values() for entry in entries))
+
+
+def read_static_passwords(item: Item, name: str, account: JSONFields, wal: PendingPasswords, now: float) -> Passwords:
+    """Read the `static_account` of a database or LDAP role, with the password of an interrupted rotation."""
+    username = account.text("username")
+    password = account.text("password")
+    rotated_at = account.time("last_vault_rotation")
+    item.report_write_time(rotated_at)
+
+    def is_current(data: JSONFields) -> bool:
+        return data.text("username") == username and data.time("last_vault_rotation") >= rotated_at
+
+    pending = wal.take(item, name, is_current).text("new_password")
+    return Passwords(
+        given=Account(username=username, password=password),
+        next="" if pending == password else pending,
+        changed_at=rotated_at or now,  # without a time, a role that skipped its first rotation would rotate at once
+    )

@@ -1,0 +1,65 @@
+"""Rotation settings and rotation tasks, for engines and auth methods that rotate a credential."""
+
+from strongroom_node.sdk.rotation import root_schedule
+from strongroom_node.sdk.rotation.password_schedule import RotatedRecord, RotationTimes
+from strongroom_node.sdk.rotation.root_schedule import RootSchedule
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.formats.go_json import NANOSECONDS
+from strongroom_node.takeover.items import Item
+
+
+def read_rotation_times(fields: JSONFields, now: float, *, is_required: bool = False) -> RotationTimes:
+    """Read and validate `rotation_period`, or `rotation_schedule` with `rotation_window`."""
+    period = _read_duration(fields, "rotation_period")
+    window = _read_duration(fields, "rotation_window")
+    schedule = fields.text("rotation_schedule")
+    times = RotationTimes(0.0, schedule, window) if schedule else RotationTimes(period)
+    with omit_on_error("its rotation_period is too short, or its rotation_schedule is not five cron fields"):
+        times.validate(now, is_required=is_required)
+    return times
+
+
+def read_root_schedule(fields: JSONFields, now: float) -> RootSchedule:
+    """Read the fields of automated root rotation, which Vault embeds in a configuration."""
+    times = read_rotation_times(fields, now)
+    if 0 < times.period < root_schedule.PERIOD_SECONDS_MIN:
+        raise Omitted(f"its rotation_period is below {root_schedule.PERIOD_SECONDS_MIN} seconds")
+    return RootSchedule(
+        rotation_period=times.period,
+        rotation_schedule=times.schedule,
+        rotation_window=times.window,
+        disable_automated_rotation=fields.boolean("disable_automated_rotation"),
+    )
+
+
+def _read_duration(fields: JSONFields, name: str) -> float:
+    """Return seconds. Vault 1.19.0 stored these fields in seconds, and other releases store nanoseconds."""
+    value = fields.integer(name)
+    return float(value) if value < NANOSECONDS else value / NANOSECONDS
+
+
+def schedule_rotation(mount: SourceMount, item: Item, task: str, name: str, at: float, system: str = "") -> None:
+    """Schedule a task and add it to the report, unless `at` is 0. An overdue task runs at activation."""
+    if at:
+        at = max(at, mount.conversion.now)
+        mount.engine.system.schedule(item.tx, task, name, at, system)
+        item.report_rotation(at)
+
+
+def schedule_root_rotation(mount: SourceMount, item: Item, schedule: RootSchedule) -> None:
+    """Schedule the task of `sdk/rotation/root_schedule.py`."""
+    schedule_rotation(mount, item, root_schedule.TASK.name, "root", schedule.times.compute_next(mount.conversion.now))
+
+
+def compute_due_time(item: Item, record: RotatedRecord, now: float, source_due: float = 0.0) -> float:
+    """Return when a password is rotated next, or 0. `source_due` is the time that the source had planned, if any."""
+    times = record.rotation_times
+    if times.schedule and source_due and times.compute_next(source_due - 1) != source_due:
+        item.report_change("rotation_schedule is now in UTC, and was in the time zone of the old server")
+        source_due = times.compute_next(min(source_due, now))
+    if record.passwords.next:
+        item.report_change("its interrupted password rotation is completed at activation")
+        return now
+    return source_due or times.compute_next(record.passwords.changed_at or now)
