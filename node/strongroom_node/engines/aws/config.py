@@ -27,7 +27,7 @@ FALLBACKS_MAX: Final = 8
 """All STS endpoints share the 10 s timeout of one call."""
 
 
-def _update_root(before: RootConfig | None, request: Request) -> RootConfig:
+def update_root(before: RootConfig | None, request: Request) -> RootConfig:
     """Apply the fields of a request; omitted ones keep their values. Raises BadRequest.
 
     The stored secret key is kept only for the same access key, so `access_key=""` removes both.
@@ -49,7 +49,7 @@ def _update_root(before: RootConfig | None, request: Request) -> RootConfig:
 
 
 async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | None:
-    await ROOT.change(engine, request, _update_root)
+    await ROOT.change(engine, request, update_root)
     await engine.system.retry_removals()
     return None
 

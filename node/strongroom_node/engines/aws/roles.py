@@ -39,7 +39,7 @@ _ARN: Final = re.compile(r"arn:[\w-]+:[\w-]*:[\w-]*:(\d{12}|aws)?:\S+", re.ASCII
 _USER_PATH: Final = re.compile(r"/([\x21-\x7e]{0,510}/)?")
 
 
-def _build_role(before: Role | None, request: Request) -> Role:
+def build_role(before: Role | None, request: Request) -> Role:
     """Apply a request's fields to a role. Raises BadRequest."""
     kind = request.fields.get("credential_type") or (before.credential_type if before else "")
     if not kind:
@@ -118,7 +118,7 @@ PATHS = ROLES.paths(
         "policy": Unsupported("it is the form of Vault before 0.11; use policy_document", deprecated=True),
         "arn": Unsupported("it is the form of Vault before 0.11; use role_arns or policy_arns", deprecated=True),
     },
-    decide=_build_role,
+    decide=build_role,
     describe=msgspec.structs.asdict,
     help="Manage roles.",
     list_help="List roles.",

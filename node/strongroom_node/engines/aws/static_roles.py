@@ -64,7 +64,7 @@ def select_surplus_keys(keys: Sequence[tuple[str, str]], current: str, most: int
     return oldest_first[: max(0, len(keys) - most + 1)]
 
 
-def _build_role(before: StaticIAMRole | None, request: Request) -> StaticIAMRole:
+def build_role(before: StaticIAMRole | None, request: Request) -> StaticIAMRole:
     """Apply a request's fields to a role. Raises BadRequest."""
     username = request.fields.get("username") or (before.username if before else "")
     if not username:
@@ -83,13 +83,13 @@ def _build_role(before: StaticIAMRole | None, request: Request) -> StaticIAMRole
 async def _write(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Create a role and its first key, or update the role's rotation settings."""
     name = STATIC_ROLES.key(request)
-    role = _build_role(STATIC_ROLES.get(engine.view, name), request)
+    role = build_role(STATIC_ROLES.get(engine.view, name), request)
     if not role.access_key:
         engine.system.connection().require()
         await _call_iam(engine, "GetUser", role.username)
     with engine.view.transaction() as tx:
         before = STATIC_ROLES.get(tx, name)
-        role = _build_role(before, request)
+        role = build_role(before, request)
         if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
             raise BadRequest(f"another static role has the user {role.username}: they would delete each other's keys")
         STATIC_ROLES.put(tx, name, before, role)

@@ -25,7 +25,7 @@ FIELDS: Final = {
 }
 
 
-def _parse_config(request: Request) -> Config:
+def parse_config(request: Request) -> Config:
     """Build and validate a configuration. A write replaces all fields. Raises BadRequest."""
     config = apply_request_fields(Config(address=""), request)
     config = replace(config, scheme=config.scheme or "http", token=config.token.removeprefix("\ufeff").strip())
@@ -63,7 +63,7 @@ def _is_tls_valid(config: Config) -> bool:
 
 async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
     """Store the configuration. The stored token is retained only for the same address, so it cannot be redirected."""
-    config, before = _parse_config(request), ACCESS.get(engine.view)
+    config, before = parse_config(request), ACCESS.get(engine.view)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.address.startswith(UNIX_PREFIX):
         engine.system.require_host_identity("set a TCP address")

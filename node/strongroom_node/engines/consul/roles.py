@@ -78,7 +78,7 @@ def _parse_node_identity(text: str) -> dict[str, Any]:
     return {"NodeName": name, "Datacenter": datacenter}
 
 
-def _build_role(_before: Role | None, request: Request) -> Role:
+def build_role(_before: Role | None, request: Request) -> Role:
     """Build a role from a request alone: a write replaces the role."""
     role = apply_request_fields(
         Role(),
@@ -120,7 +120,7 @@ PATHS = ROLES.paths(
         "lease": Duration("Former name of ttl."),
         "policy": Unsupported("Consul 1.11 removed tokens with embedded rules; name a policy in consul_policies"),
     },
-    decide=_build_role,
+    decide=build_role,
     describe=_describe_role,
     help="Manage roles.",
     list_help="List roles.",

@@ -82,7 +82,8 @@ def _list_leased_keys(engine: GCPSecretsEngine, ledger: Ledger) -> dict[str, str
     return {key_id: lease_id for key_id, lease_id in ledger.leased_keys.items() if engine.system.has_lease(lease_id)}
 
 
-def _compute_digest(account: ManagedAccount) -> str:
+def compute_bindings_digest(account: ManagedAccount) -> str:
+    """Return the digest with which a lease detects that its account's bindings have changed."""
     return hashlib.sha256(msgspec.json.encode(canonicalize_bindings(account.bindings), order="sorted")).hexdigest()
 
 
@@ -106,7 +107,7 @@ async def _create_leased_key(
         record=record,
         project=account.project,
         email=account.email,
-        bindings_digest=_compute_digest(account),
+        bindings_digest=compute_bindings_digest(account),
         requested_at=engine.system.now(),
     )
     ttl = request.get("ttl", 0.0) or config.ttl
@@ -162,7 +163,7 @@ async def _revoke_key(engine: GCPSecretsEngine, request: Request) -> Response | 
 async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     lease, config = msgspec.convert(request.secret_data, KeyLease), engine.get_config()
     account = engine.view.get_checked(lease.record, ROLESETS.decode)
-    if account is None or account.email != lease.email or _compute_digest(account) != lease.bindings_digest:
+    if account is None or account.email != lease.email or compute_bindings_digest(account) != lease.bindings_digest:
         raise BadRequest(f"{lease.record} was deleted, rotated or given other bindings since the key was issued")
     if engine.system.now() >= lease.requested_at + REQUEST_SECONDS_MAX:  # GCP may not show a newer key
         with engine.serve_request("renew"):

@@ -25,7 +25,8 @@ def _describe_config(config: Config) -> dict[str, Any]:
     return {name: getattr(config, name) for name, field in _FIELDS.items() if not field.secret}
 
 
-def _update_config(before: Config | None, request: Request) -> Config:
+def update_config(before: Config | None, request: Request) -> Config:
+    """Return the configuration updated with the request's fields. Raises BadRequest."""
     config = apply_request_fields(before or Config(), request)
     if config.kubernetes_host:
         build_base_url(config.kubernetes_host)
@@ -37,7 +38,7 @@ def _update_config(before: Config | None, request: Request) -> Config:
 
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the API."""
-    await CONFIG.change(engine, request, _update_config)
+    await CONFIG.change(engine, request, update_config)
     await engine.system.retry_removals()
     return None
 

@@ -65,7 +65,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
     return {name: value or None if isinstance(value, tuple | dict) else value for name, value in values.items()}
 
 
-def _update_role(before: Role | None, request: Request, now: float) -> Role:
+def update_role(before: Role | None, request: Request, now: float) -> Role:
     """Return the role updated with the request's fields, except for its parsed rules. Raises BadRequest."""
     role = apply_request_fields(before or Role(), request)
     namespaces = tuple(sorted({name.lower() for name in role.allowed_kubernetes_namespaces if name}))
@@ -115,7 +115,7 @@ async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response 
     rules = await engine.system.run_blocking(parse_rules, text) if text else ()
 
     def update(before: Role | None, _request: Request) -> Role:
-        role = _update_role(before, request, engine.system.now())
+        role = update_role(before, request, engine.system.now())
         return replace(role, rules=rules) if request.has("generated_role_rules") else role
 
     role = await ROLES.change(engine, request, update)

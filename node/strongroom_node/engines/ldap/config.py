@@ -100,7 +100,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     return data
 
 
-def _update_config(before: Config | None, request: Request, now: float) -> Config:
+def update_config(before: Config | None, request: Request, now: float) -> Config:
     """Return the configuration updated with the request's fields. Raises BadRequest."""
     config = select_period_or_schedule(apply_request_fields(before or Config(), request), request)
     config = replace(config, schema=config.schema or "openldap", credential_type=config.credential_type or "password")
@@ -175,7 +175,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     now = engine.system.now()
     async with root.SCHEDULER.get_lock(engine, root.TASK_NAME):
         before = CONFIG.get(engine.view)
-        config, warning = _update_config(before, request, now), ""
+        config, warning = update_config(before, request, now), ""
         if before is not None:
             try:
                 config, warning = await _protect_rotated_password(before, config)

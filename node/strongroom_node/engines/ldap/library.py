@@ -53,7 +53,8 @@ async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: s
             await AccountRotation(engine, dn, store, ends_previous_password=True).run(account.passwords)
 
 
-def _update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
+def update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
+    """Return the set updated with the request's fields. Raises BadRequest."""
     library = apply_request_fields(before or LibrarySet(), request)
     names = tuple(dict.fromkeys(library.service_account_names))
     if not names:
@@ -73,7 +74,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     if name.startswith("manage/") or name.endswith(_ACTIONS):
         raise BadRequest(f"a set's name cannot start with manage/ or end with {', '.join(_ACTIONS)}")
     before = SETS.get(engine.view, name)
-    library = _update_set(before, request)
+    library = update_set(before, request)
     previous_names = before.service_account_names if before else ()
     added: dict[str, LibraryAccount] = {}
     for username in library.service_account_names:

@@ -83,13 +83,14 @@ def build_values(
 def plan_account(role: Role, values: dict[str, Any]) -> AccountPlan:
     """Render and parse a role's LDIF templates. Raises BadRequest. The largest take 50 ms, so use a thread."""
     return AccountPlan(
-        _render_ldif("creation_ldif", role.creation_ldif, values),
-        _render_ldif("deletion_ldif", role.deletion_ldif, values),
-        _render_ldif("rollback_ldif", role.rollback_ldif, values) if role.rollback_ldif else Change("", []),
+        render_ldif("creation_ldif", role.creation_ldif, values),
+        render_ldif("deletion_ldif", role.deletion_ldif, values),
+        render_ldif("rollback_ldif", role.rollback_ldif, values) if role.rollback_ldif else Change("", []),
     )
 
 
-def _render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
+def render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
+    """Render and parse one template. Raises BadRequest, which names `field`."""
     functions = bind_functions(Given(values["IssueTimeSeconds"], random_base62), _CALLS_MAX) | _FUNCTIONS
     try:
         evaluator = Evaluator(_parse_template(template), functions, Budget(_STEPS_MAX, 1 << 20), MissingKey.ERROR)

@@ -49,8 +49,8 @@ def generate_username(template: str, display_name: str, role: str, now: float) -
     return name
 
 
-async def _write_connection(engine: RabbitMQEngine, request: Request) -> Response | None:
-    """Validate and store the connection settings. Raises BadRequest, also if the login to RabbitMQ fails."""
+def parse_connection(request: Request) -> ConnectionConfig:
+    """Build and validate the connection settings. Raises BadRequest."""
     for name in ("connection_uri", "username", "password"):
         if not request.get(name):
             raise BadRequest(f"missing {name}")
@@ -61,6 +61,12 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
         raise BadRequest(f"connection_uri is {error}") from None
     if len({generate_username(connection.username_template, "name", "role", now) for now in (0.0, 1.0)}) == 1:
         raise BadRequest("username_template generates the same name each time; it needs (uuid) or (random 20)")
+    return connection
+
+
+async def _write_connection(engine: RabbitMQEngine, request: Request) -> Response | None:
+    """Validate and store the connection settings. Raises BadRequest, also if the login to RabbitMQ fails."""
+    connection = parse_connection(request)
     if request.get("verify_connection"):
         try:
             await _verify_connection(engine, connection)
@@ -87,7 +93,7 @@ async def _verify_connection(engine: RabbitMQEngine, connection: ConnectionConfi
         raise SystemRejected(f"{connection.username} is not an administrator")
 
 
-def _build_role(_before: Role | None, request: Request) -> Role:
+def build_role(_before: Role | None, request: Request) -> Role:
     """Build a role from the request. Raises BadRequest."""
     tags = request.get("tags", "")
     if not tags and not request.get("vhosts"):
@@ -165,7 +171,7 @@ PATHS = (
                 max_length=PERMISSIONS_LENGTH_MAX,
             ),
         },
-        decide=_build_role,
+        decide=build_role,
         describe=_describe_role,
         help="Manage roles.",
         list_help="List roles.",
