@@ -4,6 +4,7 @@ import asyncio
 import base64
 import copy
 import json
+import ssl
 import subprocess
 import sys
 import time
@@ -14,6 +15,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import asyncpg
+import trustme
 from support.servers.conda import find_program
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port, stop
@@ -48,6 +50,7 @@ class API:
     def __init__(self, address, product):
         self.address, self.product = address, product
         self.token = self.namespace = ""
+        self.tls = None
 
     def with_token(self, token, namespace=None):
         other = copy.copy(self)
@@ -61,7 +64,7 @@ class API:
         headers = {name: value for name, value in (own | dict(headers)).items() if value}
         request = urllib.request.Request(f"{self.address}/v1/{path}", data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS) as response:
+            with urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS, context=self.tls) as response:
                 return response.read()
         except urllib.error.HTTPError as error:
             with error:
@@ -113,6 +116,8 @@ class Source(API):
             find_program("vault", "vault") if self.product == "vault" else Path(sys.executable).with_name("bao")
         )
         self.seal = self.storage = self.settings = ""
+        self._tls_port, self._ca = free_port(), trustme.CA()
+        self._ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(directory / "tls.pem")
         self._observers = []
         if self.product == "openbao":
             self.seal = f'seal "static" {{\ncurrent_key_id = "one"\ncurrent_key = "{"11" * 32}"\n}}'
@@ -125,6 +130,15 @@ class Source(API):
             self.post("sys/namespaces/team")
             self.post("team/sys/namespaces/app")
             self.namespace = "team/app/"
+
+    def with_certificate(self, issued):
+        """Return a client of the TLS listener that presents a certificate from `support.samples.certificates`."""
+        other = copy.copy(self)
+        other.address, other.tls = f"https://127.0.0.1:{self._tls_port}", ssl.create_default_context()
+        self._ca.configure_trust(other.tls)
+        (self.directory / "client.pem").write_text(issued.pem + issued.key_pem)
+        other.tls.load_cert_chain(self.directory / "client.pem")
+        return other
 
     def _use_postgresql_and_transit(self):
         database, transit = self.enter(running_postgres()), self.enter(running_transit_server("strongroom"))
@@ -148,6 +162,8 @@ class Source(API):
         )
         cluster = f"127.0.0.1:{free_port()}"
         listener = f'listener "tcp" {{\naddress = "127.0.0.1:{self.port}"\ncluster_address = "{cluster}"\ntls_disable = true\n}}'
+        files = f'tls_cert_file = "{self.directory}/tls.pem"\ntls_key_file = "{self.directory}/tls.pem"'
+        listener += f'\nlistener "tcp" {{\naddress = "127.0.0.1:{self._tls_port}"\ncluster_address = "127.0.0.1:{free_port()}"\n{files}\n}}'
         addresses = f'api_addr = "{self.address}"\ncluster_addr = "https://{cluster}"\ndisable_mlock = true'
         (self.directory / f"{name}.hcl").write_text(f"{storage}\n{self.seal}\n{listener}\n{addresses}\n{settings}\n")
 
