@@ -31,6 +31,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import WRAPPING
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
+from strongroom_node.tokens.vault_tokens import extract_stored_token
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -42,7 +43,7 @@ NO_ADDRESS: Final = (
     "address when unwrapping the token."
 )
 
-_KEY: Final = "wrapping-key"
+SIGNING_KEY_PATH: Final = "wrapping-key"
 _COORDINATE_BYTES: Final = 66
 _JWT_HEAD: Final = base64.urlsafe_b64encode(b'{"alg":"ES512","typ":"JWT"}').rstrip(b"=").decode()
 _JWT_CHARACTERS_MAX: Final = 4096
@@ -103,7 +104,7 @@ class ResponseWrapper:
 
     def build_rotation_records(self) -> dict[str, None]:
         """Return the records to delete with an old root key. The next JWT then generates a new signing key."""
-        return {self._core.prefix + _KEY: None}
+        return {self._core.prefix + SIGNING_KEY_PATH: None}
 
     # --- before a request is authenticated
 
@@ -223,7 +224,8 @@ class ResponseWrapper:
         auth = request.auth
         if auth is None or auth.policies != (WRAPPING,) or auth.num_uses != LAST_USE:
             return None
-        is_same = not token or hmac.compare_digest(token.encode(), request.token.encode())
+        stored_tokens = [extract_stored_token(form).encode() for form in (token, request.token)]
+        is_same = not token or hmac.compare_digest(*stored_tokens)
         return auth if is_same else None
 
     def _consume_token(self, tx: Transaction, token: str) -> tuple[WrapRecord, bytes]:
@@ -247,15 +249,15 @@ class ResponseWrapper:
 
     async def _ensure_signing_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the cluster's JWT signing key, generating it on first use."""
-        stored_key = self._core.get_checked(_KEY, decode_key)
+        stored_key = self._core.get_checked(SIGNING_KEY_PATH, decode_key)
         if stored_key is not None:
             return stored_key
         fresh = ec.generate_private_key(ec.SECP521R1())
         with self._core.transaction() as tx:
-            packed = tx.get(_KEY)
+            packed = tx.get(SIGNING_KEY_PATH)
             if packed is None:
-                packed = fresh.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
-                tx.put(_KEY, packed)
+                packed = encode_key(fresh)
+                tx.put(SIGNING_KEY_PATH, packed)
         await tx.commit()
         return decode_key(packed)
 
@@ -279,7 +281,7 @@ class ResponseWrapper:
         """Return the token inside a JWT that this cluster signed, and any other input unchanged."""
         if token.count(".") != 2 or len(token) > _JWT_CHARACTERS_MAX:
             return token
-        key = self._core.get_checked(_KEY, decode_key)
+        key = self._core.get_checked(SIGNING_KEY_PATH, decode_key)
         if key is None:
             return token
         message, _, signature = token.rpartition(".")
@@ -295,6 +297,11 @@ class ResponseWrapper:
         except (ValueError, InvalidSignature, msgspec.MsgspecError):
             return token
         return str(claims["jti"]) if claims.get("type") == "wrapping" and isinstance(claims.get("jti"), str) else token
+
+
+def encode_key(key: ec.EllipticCurvePrivateKey) -> bytes:
+    """Encode the signing key for storage."""
+    return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
 def decode_key(packed: bytes) -> ec.EllipticCurvePrivateKey:

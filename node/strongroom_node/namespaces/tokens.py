@@ -43,6 +43,7 @@ class TenantTokenStore(TokenStore):
     ) -> None:
         super().__init__(scope, index, now, namespace, open_tree)
         self._ancestors = ancestors
+        self._lineage = (*ancestors, self._view)
 
     async def ensure_shadow(self, key: str) -> None:
         """Store the shadow of an ancestor's token if it is missing. Raises PermissionDenied if the token is gone."""

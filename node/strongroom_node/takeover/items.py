@@ -91,6 +91,8 @@ class Item:
         self.path = path
         """May be replaced inside the block, if only the record's content has the name."""
         self.outcome = Outcome.PENDING
+        self.omission = ""
+        """Why the item is omitted, once the block has ended."""
         self._section = section
         self._is_essential = is_essential
         self._counts = {kind: 1} if kind else {}
@@ -177,7 +179,8 @@ class Item:
             raise Omitted(f"{self.path}: {describe_item_error(error)}") from error
         else:
             self._settle(Outcome.OMITTED)
-            self._section.report.add_omission(self._section.path + self.path, describe_item_error(error))
+            self.omission = describe_item_error(error)
+            self._section.report.add_omission(self._section.path + self.path, self.omission)
         return True
 
     def _find_unread_fields(self) -> Omitted | None:

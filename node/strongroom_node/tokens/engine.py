@@ -1,6 +1,7 @@
 """The `token/` auth method: create, look up, renew and revoke tokens."""
 
 import asyncio
+import math
 from typing import Final
 
 import msgspec
@@ -259,6 +260,12 @@ async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noq
     return Response(warnings=[TIDY_STARTED if started else TIDY_RUNNING], status=202)
 
 
+async def expire_vault_keys(engine: TokenEngine) -> float:
+    """Delete expired keys of a takeover. Only the root namespace has them, and its hooks run in every round."""
+    await engine.store.expire_vault_keys()
+    return math.inf
+
+
 # --- declarations
 
 _CREATE: Final[dict[str, Field]] = {
@@ -378,6 +385,7 @@ ENGINE = EngineType(
     summary="Token-based credentials.",
     create=_reject_direct_creation,
     paths=PATHS,
+    periodic=expire_vault_keys,
     is_auth=True,
     built_in_mount_only=True,
     help="The token credential backend is always enabled and built in.",

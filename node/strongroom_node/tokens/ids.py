@@ -15,6 +15,9 @@ SALT_BYTES: Final = 32
 TOKEN_CHARACTERS_MAX: Final = 8192
 """Longer strings are rejected as tokens. A batch token with a lot of metadata stays well below this limit."""
 
+SHORT_CHARACTERS_MAX: Final = 48
+"""A generated service token is shorter, even with a suffix. Every batch token and signed token is longer."""
+
 _ACCESSOR_DOMAIN: Final = b"accessor\x00"
 
 

@@ -93,7 +93,7 @@ def update_role(role: TokenRole, request: Request, system_max: float) -> tuple[T
     """Return the role updated with the request's fields, and warnings. Raise BadRequest if the result is invalid."""
     changes, warnings = _parse_changes(request)
     changed = replace(role, **changes)
-    _validate_role(changed)
+    validate_role(changed)
     if changed.token_explicit_max_ttl > system_max:
         warnings.append(
             f"Given explicit max TTL of {int(changed.token_explicit_max_ttl)} is greater than system/mount allowed "
@@ -190,7 +190,8 @@ def _parse_token_type(name: str) -> str:
     return name
 
 
-def _validate_role(role: TokenRole) -> None:
+def validate_role(role: TokenRole) -> None:
+    """Raise BadRequest if the settings of a role contradict each other."""
     if role.token_num_uses < 0:
         raise BadRequest("error parsing role fields: 'token_num_uses' cannot be negative")
     if role.token_type != "batch":

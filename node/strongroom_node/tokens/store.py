@@ -2,11 +2,11 @@
 
 Under `token/`, `id/<salted id>` holds the entry, `accessor/<salted accessor>` points to it, and
 `parent/<parent>/<child>` indexes the tree. `salt` is generated once, and `batch-key` at each rekey. The token itself is
-never stored.
+never stored. After a takeover, `vault-batch-keys` decrypts the old cluster's batch tokens.
 """
 
 import hmac
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens import batch, ids
+from strongroom_node.tokens import batch, ids, vault_tokens
 from strongroom_node.tokens.record import (
     LAST_USE,
     AccessorEntry,
@@ -61,6 +61,8 @@ class TokenStore:
         self._view = scope.view("token/")
         self._entries = self._view.within("id/")
         self._tree = TokenTree(scope, index, now, open_tree)
+        self._lineage: Sequence[StorageView] = (self._view,)
+        """The `token/` views from the root namespace's down to this one."""
         self._salt = b""
 
     @property
@@ -87,18 +89,31 @@ class TokenStore:
                 tx.put("batch-key", batch.generate_key())
         await tx.commit()
 
-    def build_rotation_records(self) -> dict[str, bytes]:
+    def build_rotation_records(self) -> dict[str, bytes | None]:
         """Return a new batch key, to be written together with a new root key. It invalidates all batch tokens."""
-        return {self._view.prefix + "batch-key": batch.generate_key()}
+        return {self._view.prefix + "batch-key": batch.generate_key(), self._view.prefix + vault_tokens.KEYS_PATH: None}
+
+    async def expire_vault_keys(self) -> None:
+        """Delete the keys of the cluster that was taken over, if all of its batch tokens have expired."""
+        keys = self._view.get_checked(vault_tokens.KEYS_PATH, vault_tokens.decode_keys)
+        if keys is not None and keys.expire_time <= self.now():
+            with self._view.transaction() as tx:
+                tx.delete(vault_tokens.KEYS_PATH)
+            await tx.commit()
 
     # --- looking up
 
     def lookup(self, token: str) -> TokenEntry | None:
         """Return a usable token's entry, or None if the token is unknown, expired, revoked, forged or used up."""
-        if token.startswith(ids.BATCH_PREFIX):
-            return self._lookup_batch(token)
-        if len(token) > ids.TOKEN_CHARACTERS_MAX:
-            return None
+        if len(token) > ids.SHORT_CHARACTERS_MAX:
+            if len(token) > ids.TOKEN_CHARACTERS_MAX:
+                return None
+            if token.startswith(vault_tokens.BATCH_PREFIXES):
+                return self._lookup_vault_batch(token)
+            if token.startswith(ids.BATCH_PREFIX):
+                return self._lookup_batch(token)
+            if (stored_token := vault_tokens.extract_stored_token(token)) != token:
+                return self._lookup_signed(stored_token)
         entry = self._entries.get_checked(ids.hash_token(self._salt, token), decode_entry) if self._salt else None
         if entry is None:
             if not self._reload_salt():
@@ -152,7 +167,7 @@ class TokenStore:
 
     def _lookup_batch(self, token: str) -> TokenEntry | None:
         key = self._get_batch_key()
-        if key is None or not (self._salt or self._reload_salt()) or len(token) > ids.TOKEN_CHARACTERS_MAX:
+        if key is None or not (self._salt or self._reload_salt()):
             return None
         entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._home)
         if entry is None or not is_alive(entry, self.now()):
@@ -160,6 +175,48 @@ class TokenStore:
         if entry.parent and self._lookup_parent(entry.parent) is None:
             return None
         return entry
+
+    def _lookup_signed(self, stored_token: str) -> TokenEntry | None:
+        """Accept only a token that Vault issued. Any token could otherwise be used under many audit hashes."""
+        entry = self.lookup_key(self.compute_key(stored_token))
+        return entry if entry is not None and entry.has_signed_form else None
+
+    def lookup_access_grant(self, token: str) -> vault_tokens.AccessGrant | None:
+        """Return the grant of an unexpired OIDC access token from before a takeover. `lookup` rejects such a token."""
+        claims = self._decrypt_vault_batch(token) if len(token) <= ids.TOKEN_CHARACTERS_MAX else None
+        return None if claims is None else claims.access_grant
+
+    def _lookup_vault_batch(self, token: str) -> TokenEntry | None:
+        claims = self._decrypt_vault_batch(token)
+        if claims is None or not claims.is_ordinary:
+            return None
+        entry = replace(claims.entry, key=self.compute_key(token))
+        if not claims.parent_token:
+            return entry
+        for view in self._lineage:  # the parent's home may be an ancestor, which has its own salt
+            parent = ids.hash_token(view.get_checked("salt", bytes) or b"", claims.parent_token)
+            if self._lookup_parent(parent) is not None:
+                return replace(entry, parent=parent)
+        return None
+
+    def _decrypt_vault_batch(self, token: str) -> vault_tokens.VaultBatchToken | None:
+        """Return the contents of a batch token that the old cluster issued in this namespace, unless it has expired."""
+        keys = self._lineage[0].get_checked(vault_tokens.KEYS_PATH, vault_tokens.decode_keys)
+        if keys is None or keys.expire_time <= self.now():
+            return None
+        claims = vault_tokens.decrypt_batch_token(keys.terms, token)
+        if (
+            claims is None
+            or claims.entry.namespace != self._home
+            or token.split(".")[2:] != self._suffix.split(".")[1:]
+        ):
+            return None
+        return claims if is_alive(claims.entry, self.now()) else None
+
+    def compute_key(self, token: str) -> str:
+        """Return the salted ID under which this namespace stores a token."""
+        self._reload_salt()
+        return ids.hash_token(self._salt, token)
 
     def _lookup_parent(self, key: str) -> TokenEntry | None:
         return self.lookup_key(key)
@@ -217,15 +274,29 @@ class TokenStore:
         )
         if entry.parent:
             self._require_parent(token_tx, entry.parent)
-            token_tx.put(f"parent/{entry.parent}/{key}", b"")
-        token_tx.put("id/" + key, encode_entry(entry))
-        token_tx.put(
-            "accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key))
-        )
-        if leased:
-            self._index.put_token(token_tx, entry)
-        self._index.set_due(token_tx, build_due_name(entry), 0.0, entry.due, key)
+        self._put_records(token_tx, entry)
         return token, entry
+
+    def import_in(self, tx: Transaction, entry: TokenEntry) -> None:
+        """Store another cluster's token, whose key is from `compute_key`. Its parent must be stored already."""
+        if entry.parent:
+            self.link_owner(tx, entry.parent)
+        self._put_records(tx.at(self._view), entry)
+
+    def link_owner(self, tx: Transaction, key: str) -> None:
+        """Let a stored token of this namespace or an ancestor own something here, even if it has just expired."""
+        if self._claim_owner(tx.at(self._view), key) is None:
+            raise PermissionDenied
+
+    def _put_records(self, tx: Transaction, entry: TokenEntry) -> None:
+        key, accessor = entry.key, entry.accessor
+        if entry.parent:
+            tx.put(f"parent/{entry.parent}/{key}", b"")
+        tx.put("id/" + key, encode_entry(entry))
+        tx.put("accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
+        if entry.lease_id:
+            self._index.put_token(tx, entry)
+        self._index.set_due(tx, build_due_name(entry), 0.0, entry.due, key)
 
     async def create_root(
         self, *, token_id: str = "", path: str = "auth/token/root", display_name: str = "root", leased: bool = False

@@ -18,6 +18,7 @@ STEPS: Final = (
     "core.mounts:convert_mount_tables",
     "core.policies:convert_policies",
     "core.mounts:convert_mounts",
+    "tokens.step:convert_tokens",
     "core.unconverted:omit_unconverted_tables",
     "core.leftovers:discard_node_state",
 )

@@ -8,18 +8,14 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.compression import decompress
 
 _TABLES: Final = (
-    ("auth/token/", "tokens and token roles are not carried: all tokens become invalid", "sys/token/"),
-    ("sys/leases/", "leases are not carried, and will not be revoked", "sys/expire/"),
     ("sys/locked-users", "lockouts are not carried", "core/login/"),
     ("sys/mfa/", "login MFA is not carried", "sys/login-mfa/", "sys/mfa/"),
     ("sys/policies/password/", "password policies are not carried", "sys/password_policy/"),
     ("sys/quotas/", "quotas are not carried", "sys/quotas/"),
     ("sys/config/", "CORS and header settings are not carried", "sys/config/", "sys/audited-headers-config/"),
-    ("sys/wrapping/", "the key that signs wrapping tokens is not carried", "core/wrapping/"),
     ("sys/health", "the cluster gets a new ID, and the configured or a new name", "core/cluster/local/info"),
 )
 _MOUNTS: Final = {
-    "cubbyhole/": "cubbyholes and wrapped responses are not carried",
     "identity/": "entities, groups and OIDC settings are not carried",
 }
 

@@ -1,0 +1,1 @@
+"""The converters of tokens and of what they own: leases and cubbyholes."""

@@ -1,0 +1,110 @@
+"""The leases of secrets. Each keeps its ID, and loses the copy of the response, which holds the secret itself."""
+
+from msgspec.structs import replace
+
+from strongroom_node.expiration.owners import GUEST_ORIGIN, describe_origin
+from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX
+from strongroom_node.expiration.schedule import ATTEMPTS_MAX, IRREVOCABLE_RETRY_SECONDS
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.lease import Lease
+from strongroom_node.takeover.context import SourceLease, SourceMount, SourceNamespace
+from strongroom_node.takeover.converters.tokens.entries import LEASE_PREFIX
+from strongroom_node.takeover.converters.tokens.losses import LEASES, LossCounter, build_loss_path
+from strongroom_node.takeover.converters.tokens.owners import OwnerIndex
+from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.records import Outcome
+from strongroom_node.tokens import vault_tokens
+
+
+def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, losses: LossCounter) -> None:
+    """Convert the leases that no token has claimed as its own."""
+    index = LeaseIndex(namespace.components.scope)
+    now = namespace.conversion.now
+    for record in namespace.scan(LEASE_PREFIX):
+        mount = namespace.find_mount(record.name)
+        with namespace.item(build_loss_path(mount), "leases") as item:
+            fields = item.read_json(record)
+            if not fields.has("secret"):
+                raise Obsolete  # the lease of a token that no longer exists
+            if mount is None or mount.omission:
+                raise Omitted("its mount does not exist" if mount is None else mount.omission)
+            lease = _read_lease(mount, item, fields, record.name)
+            lease = _assign_owner(namespace, item, lease, fields.text("client_token"), owners)
+            if error := fields.text("revokeErr"):
+                lease = _mark_irrevocable(lease, error, now)
+            index.put(item.tx, lease, None)
+        if mount is not None and item.is_carried and 0 < lease.expire_time <= now:
+            mount.report_expired_lease()
+        losses.count(item, LEASES)
+
+
+def _read_lease(mount: SourceMount, item: Item, fields: JSONFields, lease_id: str) -> Lease:
+    fields.ignore("lease_id", "login_role", "token_type", "version")
+    secret = fields.object("secret")
+    secret.ignore("LeaseID")
+    internal = secret.object("internal_data")
+    source = SourceLease(
+        id=lease_id,
+        secret_type=internal.text("secret_type"),
+        internal=internal,
+        data=fields.raw("data") or {},
+        issue_time=fields.time("issue_time"),
+        expire_time=fields.time("expire_time"),
+    )
+    converted = mount.converter.convert_lease(mount, item, source)
+    last_renewal = fields.time("last_renewal_time")
+    item.report_write_time(max(source.issue_time, last_renewal))
+    return Lease(
+        id=lease_id,
+        path=fields.text("path").rstrip("/"),
+        kind=converted.kind,
+        mount=mount.entry.path,
+        mount_accessor=mount.entry.accessor,
+        internal=converted.internal,
+        system=converted.system,
+        issue_time=source.issue_time,
+        expire_time=source.expire_time,
+        due=source.expire_time,
+        last_renewal=last_renewal,
+        ttl=secret.seconds("lease"),
+        max_ttl=secret.seconds("max_ttl"),
+        renewable=secret.boolean("renewable"),
+    )
+
+
+def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: str, owners: OwnerIndex) -> Lease:
+    """Link a lease to the token whose revocation revokes it. It expires now if that token is dead or omitted."""
+    if token.startswith(vault_tokens.BATCH_PREFIXES):
+        claims = vault_tokens.decrypt_batch_token(namespace.store.keyring.terms, token)
+        if claims is None:
+            return replace(lease, last_moment=lease.expire_time)
+        is_guest = claims.entry.namespace != namespace.namespace.token_home
+        origin = GUEST_ORIGIN if is_guest else describe_origin(claims.entry)
+        lease = replace(_cap_expiry(lease, claims.entry.expire_time), last_moment=claims.entry.expire_time)
+        lease = replace(lease, batch_origin=origin)
+        token = claims.parent_token
+    owner = owners.find(vault_tokens.extract_stored_token(token), namespace) if token else None
+    if owner is None:
+        return lease
+    if owner.outcome is not Outcome.CARRIED:
+        # An owner that is only presumed lost is no reason to revoke a credential that is in use.
+        return lease if owner.record is None else _cap_expiry(lease, namespace.conversion.now)
+    namespace.components.tokens.link_owner(item.tx, owner.key)
+    return replace(lease, token=owner.key)
+
+
+def _cap_expiry(lease: Lease, limit: float) -> Lease:
+    expire_time = min(lease.expire_time or limit, limit)
+    return replace(lease, expire_time=expire_time, due=expire_time)
+
+
+def _mark_irrevocable(lease: Lease, error: str, now: float) -> Lease:
+    return replace(
+        _cap_expiry(lease, now),
+        is_irrevocable=True,
+        attempts=ATTEMPTS_MAX,
+        error=error[:ERROR_CHARACTERS_MAX],
+        due=now + IRREVOCABLE_RETRY_SECONDS,
+    )

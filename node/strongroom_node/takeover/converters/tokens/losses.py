@@ -1,0 +1,44 @@
+"""The report's entries for omitted tokens and leases. Each mount has one, however many of them it has."""
+
+from collections import Counter, defaultdict
+from typing import Final
+
+from strongroom_node.takeover.context import SourceMount, SourceNamespace
+from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.report import escape_path
+
+TOKENS: Final = "tokens that end"
+LEASES: Final = "leases that will not be revoked"
+
+_REASONS_MAX: Final = 8
+
+
+def build_loss_path(mount: SourceMount | None) -> str:
+    """Return the path under which a mount's tokens and leases are omitted: its own, or else the one that lists them."""
+    if mount is None:
+        return "sys/leases/lookup/"
+    return mount.entry.path if mount.omission else "sys/leases/lookup/" + mount.entry.path
+
+
+class LossCounter:
+    """Counts the omitted tokens and leases of one namespace, by path and reason."""
+
+    def __init__(self, namespace: SourceNamespace) -> None:
+        self._namespace = namespace
+        self._counts: defaultdict[str, Counter[tuple[str, str]]] = defaultdict(Counter)
+
+    def count(self, item: Item, kind: str) -> None:
+        """Count an item that has ended, if it is omitted. `kind` is TOKENS or LEASES."""
+        if item.omission:
+            counts = self._counts[item.path]
+            is_listed = (item.omission, kind) in counts or len(counts) < _REASONS_MAX
+            counts[item.omission if is_listed else "other reasons", kind] += 1
+
+    def report(self) -> None:
+        """Add the counts to the reasons in the report."""
+        for path, counts in self._counts.items():
+            totals = defaultdict(list)
+            for (reason, kind), count in sorted(counts.items()):
+                totals[reason].append(f"{kind}: {count}")
+            text = "; ".join(f"{reason} ({', '.join(kinds)})" for reason, kinds in totals.items())
+            self._namespace.report.omitted[escape_path(self._namespace.path + path)] = escape_path(text)

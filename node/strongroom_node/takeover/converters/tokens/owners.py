@@ -1,0 +1,52 @@
+"""What became of each token, which decides the fate of its children, leases and cubbyholes."""
+
+from typing import NamedTuple
+
+from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.sdk.namespace import ROOT_ID
+from strongroom_node.takeover.context import Conversion, SourceNamespace
+from strongroom_node.takeover.errors import Omitted
+from strongroom_node.takeover.records import Outcome, Record
+
+
+class Owner(NamedTuple):
+    """A token of the source. A carried one has its salted ID in `key`, and any other its `record`, if that is known."""
+
+    outcome: Outcome
+    key: str = ""
+    record: Record | None = None
+
+
+class OwnerIndex:
+    """Finds tokens by their plaintext: the carried ones in the target, and the others in an index on disk."""
+
+    def __init__(self, conversion: Conversion) -> None:
+        self._conversion = conversion
+        self._record_keys = conversion.create_index()
+        self._has_unreadable_token = False
+
+    def add_uncarried(self, token: str, record: Record) -> None:
+        """Index a token that is dead, omitted, or waiting for its parent. `token` is empty if it is unreadable."""
+        if token:
+            self._record_keys.put(token, record.key.encode(errors="surrogateescape"))
+        else:
+            self._has_unreadable_token = True
+
+    def find(self, token: str, namespace: SourceNamespace) -> Owner | None:
+        """Return a token that owns something in a namespace, or None if the source does not have the token.
+
+        Raises Omitted if the token's home is neither that namespace nor an ancestor.
+        """
+        namespaces = self._conversion.namespaces
+        home = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
+        if not namespace.path.startswith(home.path):
+            raise Omitted("it belongs to a token of an unrelated namespace")
+        tokens = home.components.tokens
+        key = tokens.compute_key(token)
+        if tokens.view.index_of("id/" + key):
+            return Owner(Outcome.CARRIED, key)
+        record_key = self._record_keys.get(token)
+        record = None if record_key is None else namespace.store.get(record_key.decode(errors="surrogateescape"))
+        if record is not None:
+            return Owner(record.outcome, record=record)
+        return Owner(Outcome.OMITTED) if self._has_unreadable_token else None

@@ -1,0 +1,99 @@
+"""The service tokens of a namespace, each after its parent. A token ends with a parent that is dead or omitted."""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.tokens import entries
+from strongroom_node.takeover.converters.tokens.cubbyholes import CubbyholeConverter
+from strongroom_node.takeover.converters.tokens.losses import TOKENS, LossCounter, build_loss_path
+from strongroom_node.takeover.converters.tokens.owners import Owner, OwnerIndex
+from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.records import Outcome, Record
+
+_PREFIX: Final = "sys/token/id/"
+
+
+class TokenConverter:
+    """Converts the tokens of one namespace. Those of its ancestors must be converted already."""
+
+    def __init__(
+        self, namespace: SourceNamespace, owners: OwnerIndex, cubbyholes: CubbyholeConverter, losses: LossCounter
+    ) -> None:
+        self._namespace = namespace
+        self._owners = owners
+        self._cubbyholes = cubbyholes
+        self._losses = losses
+
+    def convert_all(self) -> None:
+        """Convert the tokens in key order, and then those whose parent came later."""
+        for record in self._namespace.scan(_PREFIX):
+            token, parent_token = _peek_ids(record)
+            parent = self._find_parent(parent_token)
+            if parent_token and (parent is None or not parent.outcome):
+                self._owners.add_uncarried(token, record)
+            else:
+                self._convert(record)
+        for record in self._namespace.scan(_PREFIX):
+            for pending in reversed(self._list_pending_ancestors(record)):
+                self._convert(pending)
+
+    def _find_parent(self, token: str) -> Owner | None:
+        try:
+            return self._owners.find(token, self._namespace) if token else None
+        except Omitted:
+            return Owner(Outcome.OMITTED)
+
+    def _list_pending_ancestors(self, record: Record) -> list[Record]:
+        """Return a token, its parent and so on, as far as they are pending. A cycle ends the list."""
+        chain = {record.number: record}
+        while (parent := self._find_parent(_peek_ids(record)[1])) and parent.record and not parent.outcome:
+            record = parent.record
+            if record.number in chain:
+                break
+            chain[record.number] = record
+        return list(chain.values())
+
+    def _convert(self, record: Record) -> None:
+        token = ""
+        name = record.key.rpartition("/")[2]
+        with self._namespace.item(build_loss_path(self._namespace.mounts["auth/token/"]), "tokens") as item:
+            fields = item.read_json(record)
+            token = fields.text("id", "ID")
+            self._cubbyholes.add_owner(token, fields.text("cubbyhole_id"), name)
+            self._put_token(item, fields, token, name)
+        if not item.is_carried:
+            self._owners.add_uncarried(token, record)
+            self._losses.count(item, TOKENS)
+
+    def _put_token(self, item: Item, fields: JSONFields, token: str, name: str) -> None:
+        namespace = self._namespace
+        entry, auth = entries.read_live_token(namespace, item, fields, name)
+        mount = entries.find_issuer(namespace, entry)
+        item.path = build_loss_path(mount)
+        # Old versions of Vault left the parent in the record of an orphan, so a missing parent revokes nothing.
+        parent = self._find_parent(fields.text("parent", "Parent"))
+        if parent is not None and parent.outcome is Outcome.OBSOLETE:
+            raise Obsolete
+        if mount.omission:
+            raise Omitted(mount.omission)
+        if parent is not None and parent.outcome is not Outcome.CARRIED:
+            raise Omitted("its parent is omitted")
+        entries.require_supported(namespace, entry, fields, auth)
+        entry = entries.complete_entry(mount, item, entry, fields, auth, token)
+        tokens = namespace.components.tokens
+        if not token or not token.endswith(namespace.namespace.suffix) or tokens.is_stored(item.tx, entry.key):
+            raise Omitted("its ID is not valid, or not unique")
+        tokens.import_in(item.tx, entry if parent is None else replace(entry, parent=parent.key))
+
+
+def _peek_ids(record: Record) -> tuple[str, str]:
+    """Return a token and its parent. Both are empty for a damaged record, which its item omits."""
+    try:
+        fields = JSONFields.decode(record.peek())
+        return fields.text("id", "ID"), fields.text("parent", "Parent")
+    except Omitted:
+        return "", ""

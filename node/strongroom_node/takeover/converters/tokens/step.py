@@ -1,0 +1,31 @@
+"""The step that converts tokens and everything that they own."""
+
+from typing import Final
+
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.tokens.cubbyholes import CubbyholeConverter
+from strongroom_node.takeover.converters.tokens.keys import convert_keys
+from strongroom_node.takeover.converters.tokens.leases import convert_leases
+from strongroom_node.takeover.converters.tokens.losses import LossCounter
+from strongroom_node.takeover.converters.tokens.owners import OwnerIndex
+from strongroom_node.takeover.converters.tokens.roles import convert_roles
+from strongroom_node.takeover.converters.tokens.service_tokens import TokenConverter
+
+_INDEXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/token/salt", "sys/expire/token/")
+
+
+def convert_tokens(root: SourceNamespace) -> None:
+    """Convert all namespaces when the root namespace has its turn, because a token owns things in its descendants."""
+    if not root.namespace.is_root:
+        return
+    convert_keys(root)
+    owners = OwnerIndex(root.conversion)
+    cubbyholes = CubbyholeConverter(root.conversion, owners)
+    for namespace in root.conversion.namespaces.values():
+        losses = LossCounter(namespace)
+        convert_roles(namespace)
+        TokenConverter(namespace, owners, cubbyholes, losses).convert_all()
+        convert_leases(namespace, owners, losses)
+        cubbyholes.convert(namespace)
+        namespace.discard(*_INDEXES)
+        losses.report()

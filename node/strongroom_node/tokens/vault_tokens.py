@@ -1,0 +1,189 @@
+"""The forms of the tokens that clients still hold after a takeover of Vault or OpenBao. No I/O.
+
+A service token in its signed form is `hvs.` and the base64url of a protobuf message, in which field 1 of field 3 is the
+stored token. A batch token is `hvb.` or `b.`, the base64url of a frame of the old barrier, and its namespace's suffix.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import msgspec
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.namespace import ROOT_ID
+from strongroom_node.sdk.parsing.cidr import parse_cidrs
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid, WireValue, decode_message
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.ids import SERVICE_PREFIX
+from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, deduplicate_names
+
+BATCH_PREFIXES: Final = ("hvb.AA", "b.AA")
+"""A frame starts with its key term, whose first 12 bits are zero. Our batch tokens start with the byte 1."""
+
+KEYS_PATH: Final = "vault-batch-keys"
+"""The path of `VaultBatchKeys` below the root namespace's `token/`."""
+
+_SIGNED_CHARACTERS_MAX: Final = 256
+"""With the largest numbers and a namespace's suffix, a signed token has about 130 characters."""
+
+_VERSION_OFFSET: Final = 4
+_NONCE_OFFSET: Final = 5
+_CIPHERTEXT_OFFSET: Final = 17
+_BATCH_TYPE: Final = 2
+_NANOSECONDS: Final = 1_000_000_000
+_KNOWN_FIELDS: Final = frozenset({3, 4, 5, 6, 7, 9, 10, 12, 14, 15, 16, 18, 19, 20, 21})
+_USERINFO_POLICY: Final = re.compile(
+    r'\s*path "identity/oidc/provider/([^"/]+)/userinfo" \{\s*capabilities = \["read", "update"\]\s*\}\s*'
+)
+
+_Message = dict[int, list[WireValue]]
+
+
+class VaultBatchKeys(msgspec.Struct, frozen=True):
+    """The keys of the old barrier by their terms, and when the last batch token expires, in Unix seconds."""
+
+    terms: dict[int, bytes]
+    expire_time: float
+
+    def __repr__(self) -> str:
+        """Omit the keys."""
+        return f"<VaultBatchKeys until {self.expire_time}>"
+
+
+decode_keys: Final = msgspec.msgpack.Decoder(VaultBatchKeys).decode
+
+
+class AccessGrant(NamedTuple):
+    """What an access token of an OIDC provider grants."""
+
+    provider: str
+    client_id: str
+    entity_id: str
+    scopes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class VaultBatchToken:
+    """The contents of a batch token. `entry` has no `key` and no `parent`, because those are salted."""
+
+    entry: TokenEntry
+    parent_token: str
+    inline_policy: str
+    internal_meta: dict[str, str]
+    has_identity_policies: bool
+
+    def __repr__(self) -> str:
+        """Omit the parent token."""
+        return f"<VaultBatchToken at {self.entry.path}>"
+
+    @property
+    def is_ordinary(self) -> bool:
+        """Return whether a `TokenEntry` holds all of the token's restrictions, and its policies can be assigned.
+
+        Vault issues no batch token with the root policy, so such a token was forged with the keys in an old backup.
+        """
+        is_assignable = ROOT not in self.entry.policies and NOT_ASSIGNABLE.isdisjoint(self.entry.policies)
+        return is_assignable and self.has_identity_policies and not self.inline_policy
+
+    @property
+    def access_grant(self) -> AccessGrant | None:
+        """Return the grant of an OIDC access token, or None for any other token."""
+        policy = _USERINFO_POLICY.fullmatch(self.inline_policy)
+        if policy is None:
+            return None
+        scopes = tuple(self.internal_meta.get("scopes", "").split())
+        return AccessGrant(policy[1], self.internal_meta.get("client_id", ""), self.entry.entity_id, scopes)
+
+
+def extract_stored_token(token: str) -> str:
+    """Return the stored token inside a signed service token, and any other input unchanged.
+
+    Vault ignores the signature too: the stored token is the secret.
+    """
+    if not token.startswith(SERVICE_PREFIX) or len(token) > _SIGNED_CHARACTERS_MAX:
+        return token
+    try:
+        signed = decode_message(decode_base64url(token[len(SERVICE_PREFIX) :]))
+        return _get_text(decode_message(_list_bytes(signed, 3)[-1]), 1) or token
+    except (Base64Invalid, ProtobufInvalid, UnicodeDecodeError, IndexError):
+        return token
+
+
+def decrypt_batch_token(terms: Mapping[int, bytes], token: str) -> VaultBatchToken | None:
+    """Decrypt a batch token, or return None if the old cluster did not issue it. The caller must check for expiry."""
+    if not token.startswith(BATCH_PREFIXES):
+        return None
+    try:
+        frame = decode_base64url(token.split(".", 2)[1])
+        key = terms.get(int.from_bytes(frame[:_VERSION_OFFSET]))
+        # Version 1 is the frame of stored records without associated data, which must not pass as tokens.
+        if key is None or frame[_VERSION_OFFSET:_NONCE_OFFSET] != b"\x02":
+            return None
+        claims = AESGCM(key).decrypt(frame[_NONCE_OFFSET:_CIPHERTEXT_OFFSET], frame[_CIPHERTEXT_OFFSET:], None)
+        return _parse_claims(decode_message(claims))
+    except (BadRequest, InvalidTag, ValueError):
+        return None
+
+
+def _parse_claims(claims: _Message) -> VaultBatchToken | None:
+    if _get_number(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:  # it may be a restriction
+        return None
+    namespace_id = _get_text(claims, 16) or ROOT_ID
+    creation_time = _get_number(claims, 9)
+    ttl = _get_number(claims, 10) / _NANOSECONDS
+    if not creation_time:  # an entry without an expiry would never expire
+        return None
+    entry = TokenEntry(
+        key="",
+        policies=deduplicate_names(_list_texts(claims, 4)),
+        path=_get_text(claims, 5),
+        meta=_get_map(claims, 6),
+        display_name=_get_text(claims, 7),
+        creation_time=creation_time,
+        creation_ttl=ttl,
+        expire_time=creation_time + ttl,
+        type="batch",
+        entity_id=_get_text(claims, 14),
+        role=_get_text(claims, 12),
+        bound_cidrs=parse_cidrs(_list_texts(claims, 15)),
+        ttl=ttl,
+        namespace="" if namespace_id == ROOT_ID else namespace_id,
+    )
+    return VaultBatchToken(
+        entry=entry,
+        parent_token=extract_stored_token(_get_text(claims, 3)),
+        inline_policy=_get_text(claims, 20),
+        internal_meta=_get_map(claims, 19),
+        has_identity_policies=not _get_number(claims, 21),
+    )
+
+
+def _list_bytes(message: _Message, number: int) -> list[bytes]:
+    values = [value for value in message.get(number, ()) if isinstance(value, bytes)]
+    if len(values) != len(message.get(number, ())):
+        raise ProtobufInvalid
+    return values
+
+
+def _list_texts(message: _Message, number: int) -> list[str]:
+    return [value.decode() for value in _list_bytes(message, number)]
+
+
+def _get_text(message: _Message, number: int) -> str:
+    return _list_texts(message, number)[-1] if number in message else ""
+
+
+def _get_map(message: _Message, number: int) -> dict[str, str]:
+    return {_get_text(pair, 1): _get_text(pair, 2) for pair in map(decode_message, _list_bytes(message, number))}
+
+
+def _get_number(message: _Message, number: int) -> int:
+    value = message.get(number, (0,))[-1]
+    if not isinstance(value, int) or value >> 63:  # negative
+        raise ProtobufInvalid
+    return value
