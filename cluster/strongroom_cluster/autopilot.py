@@ -81,8 +81,8 @@ def assess_health(
             and last_index - peer.last_index <= config.trailing_entries_max
         )
         previous = before.get(peer.node_id)
-        is_news = previous is None or previous.is_healthy is not is_healthy
-        health[peer.node_id] = NodeHealth(is_healthy, now if is_news or previous is None else previous.since)
+        has_changed = previous is None or previous.is_healthy is not is_healthy
+        health[peer.node_id] = NodeHealth(is_healthy, now if has_changed or previous is None else previous.since)
     return health
 
 
@@ -90,13 +90,13 @@ def choose_membership_change(
     peers: Iterable[PeerStatus], health: Mapping[str, NodeHealth], config: AutopilotConfig, now: float
 ) -> PromoteLearner | RemoveDeadNode | None:
     """Return the next membership change, or None."""
-    seen = sorted(peers, key=lambda peer: peer.node_id)
-    for peer in seen:
+    sorted_peers = sorted(peers, key=lambda peer: peer.node_id)
+    for peer in sorted_peers:
         peer_health = health[peer.node_id]
         is_stable = peer_health.is_healthy and now - peer_health.since >= config.stabilization_seconds
         if not peer.is_voter and peer.may_vote and is_stable:
             return PromoteLearner(peer.node_id)
-    return _choose_dead_peer(seen, health, config) if config.cleanup_dead_servers else None
+    return _choose_dead_peer(sorted_peers, health, config) if config.cleanup_dead_servers else None
 
 
 def _choose_dead_peer(

@@ -21,7 +21,7 @@ from strongroom_storage.files import free_bytes, sync_directory
 _log = structlog.get_logger("strongroom.checkpoint")
 
 CHECKPOINT_PREFIX: Final = "checkpoint-"
-_DRAFT: Final = "new-checkpoint"
+_TEMPORARY_DIRECTORY: Final = "new-checkpoint"
 
 # After a failed checkpoint, the first apply after this delay retries it. On a full disk an immediate retry would fail.
 RETRY_SECONDS: Final = 30.0
@@ -51,7 +51,7 @@ class Checkpointer:
         machine: StateMachine,
         bytes_min: int = JOURNAL_BYTES_MIN,
         entries_min: int = 0,
-        pace: SyncSpeed | None = None,
+        sync_speed: SyncSpeed | None = None,
         decode_entry: Callable[[int, int, bytes], CommittedEntry] = CommittedEntry,
     ) -> None:
         self._directory = directory
@@ -60,11 +60,11 @@ class Checkpointer:
         self._machine = machine
         self._bytes_min = bytes_min
         self._entries_min = entries_min
-        self._pace = pace or SyncSpeed()
+        self._sync_speed = sync_speed or SyncSpeed()
         self._due = max(bytes_min, backend.size_bytes() // 2)
         self._due_index = journal.first_index + entries_min
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
-        self._running: asyncio.Future[bool] | None = None
+        self._copy_future: asyncio.Future[bool] | None = None
         self._is_stopping = False
         self._retry_at = 0.0
         self.history = LogHistory(machine, JournalReader(journal, decode_entry))
@@ -73,33 +73,33 @@ class Checkpointer:
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
         is_due = self._journal.written_bytes >= self._due and index >= self._due_index
-        if is_due and self._running is None and not self._is_stopping and _get_loop_time() >= self._retry_at:
+        if is_due and self._copy_future is None and not self._is_stopping and _get_loop_time() >= self._retry_at:
             self.start_checkpoint()
 
     def start_checkpoint(self) -> None:
         """Start a checkpoint of the applied state, unless one is in progress."""
-        if self._running is not None:
+        if self._copy_future is not None:
             return
         snapshot = self._backend.snapshot()
         index = self._machine.applied_index
         written = self._journal.written_bytes
-        work = self._executor.submit(create_checkpoint, self._directory, snapshot, index, lambda: self._is_stopping)
-        self._running = asyncio.wrap_future(work)
-        self._pace.is_shared = True
-        self._running.add_done_callback(lambda checkpoint: self._finish(snapshot, index, written, checkpoint))
+        future = self._executor.submit(create_checkpoint, self._directory, snapshot, index, lambda: self._is_stopping)
+        self._copy_future = asyncio.wrap_future(future)
+        self._sync_speed.is_shared = True
+        self._copy_future.add_done_callback(lambda checkpoint: self._finish(snapshot, index, written, checkpoint))
 
     async def close(self) -> None:
         """Abort any copy in progress and wait for the thread."""
         self._is_stopping = True
-        if self._running is not None:
-            await asyncio.wait([self._running])
+        if self._copy_future is not None:
+            await asyncio.wait([self._copy_future])
             await asyncio.sleep(0)
         self._executor.shutdown(wait=True)
 
     def _finish(self, snapshot: LMDBSnapshot, index: int, written: int, outcome: asyncio.Future[bool]) -> None:
         snapshot.release()
-        self._running = None
-        self._pace.is_shared = False
+        self._copy_future = None
+        self._sync_speed.is_shared = False
         error = outcome.exception()
         if error is not None:
             _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_SECONDS)
@@ -126,19 +126,19 @@ def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_st
     """
     if index in list_checkpoints(directory):
         return True  # an installed snapshot created it; never replace it, as it may be the only recovery point
-    draft = directory / _DRAFT
-    shutil.rmtree(draft, ignore_errors=True)
+    temporary_path = directory / _TEMPORARY_DIRECTORY
+    shutil.rmtree(temporary_path, ignore_errors=True)
     try:
-        draft.mkdir(mode=0o700)
-        if not snapshot.copy_to(draft / DATA_FILE, is_stopping):
+        temporary_path.mkdir(mode=0o700)
+        if not snapshot.copy_to(temporary_path / DATA_FILE, is_stopping):
             return False
-        _verify_copy_index(draft, index)
-        sync_directory(draft)
+        _verify_copy_index(temporary_path, index)
+        sync_directory(temporary_path)
         target = directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
-        draft.rename(target)
+        temporary_path.rename(target)
     finally:
-        shutil.rmtree(draft, ignore_errors=True)
+        shutil.rmtree(temporary_path, ignore_errors=True)
     sync_directory(directory)
     for other, path in list_checkpoints(directory).items():
         if other < index:

@@ -24,10 +24,10 @@ _pack = msgpack.Packer(use_bin_type=True).pack
 
 def encode_write(operations: Iterable[Operation]) -> bytes:
     """Encode a command that performs the operations in order."""
-    flat: list[bytes | None] = []
+    keys_and_payloads: list[bytes | None] = []
     for operation in operations:
-        flat += operation
-    packed: bytes = _pack((VERSION_WRITE, flat))
+        keys_and_payloads += operation
+    packed: bytes = _pack((VERSION_WRITE, keys_and_payloads))
     return packed
 
 
@@ -40,18 +40,20 @@ def decode_write(command: bytes) -> list[bytes | None]:
     except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
         raise CommandInvalid("a command is not readable") from error
     match decoded:
-        case [version, list(flat)] if version == VERSION_WRITE and len(flat) % 2 == 0 and _are_operations_valid(flat):
-            return flat
+        case [version, list(keys_and_payloads)] if (
+            version == VERSION_WRITE and len(keys_and_payloads) % 2 == 0 and _are_operations_valid(keys_and_payloads)
+        ):
+            return keys_and_payloads
         case [int(version), *_] if version != VERSION_WRITE:
             raise CommandInvalid(f"a command has version {version}; this program knows {VERSION_WRITE}")
         case _:
             raise CommandInvalid("a command has a wrong shape")
 
 
-def _are_operations_valid(flat: list[object]) -> bool:
+def _are_operations_valid(keys_and_payloads: list[object]) -> bool:
     """Return whether all keys are non-empty bytes without a leading NUL, and payloads non-empty bytes or nil."""
-    keys, payloads = flat[::2], flat[1::2]
+    keys, payloads = keys_and_payloads[::2], keys_and_payloads[1::2]
     if not keys:
         return True
-    are_typed = set(map(type, keys)) == {bytes} and _PAYLOAD_TYPES.issuperset(map(type, payloads))
-    return are_typed and min(keys) >= b"\x01" and b"" not in payloads  # type: ignore[type-var, operator]  # all bytes
+    has_valid_types = set(map(type, keys)) == {bytes} and _PAYLOAD_TYPES.issuperset(map(type, payloads))
+    return has_valid_types and min(keys) >= b"\x01" and b"" not in payloads  # type: ignore[type-var, operator]  # all bytes

@@ -28,8 +28,8 @@ GENERATION_CLASSES: Final = {
 }
 _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
 # Most keys belong to no class. One set lookup of their first bytes is ten times faster than trying every prefix.
-_BEGINNING_BYTES: Final = min(map(len, _CLASS_PREFIXES))
-_BEGINNINGS: Final = frozenset(prefix[:_BEGINNING_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX))
+_SHORT_PREFIX_BYTES: Final = min(map(len, _CLASS_PREFIXES))
+_SHORT_PREFIXES: Final = frozenset(prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX))
 
 _APPLIED: Final = Struct(">QQ")
 
@@ -61,23 +61,23 @@ class StateMachine:
         """
         if index != self.applied_index + 1:
             raise ValueError(f"command {index} does not follow {self.applied_index}")
-        flat = decode_write(command)
-        stamp = INDEX.pack(index)
-        keys = flat[::2]
+        keys_and_payloads = decode_write(command)
+        encoded_index = INDEX.pack(index)
+        keys = keys_and_payloads[::2]
         changes: list[Change] = [
-            (key, None if payload is None else stamp + payload)
-            for key, payload in zip(keys, flat[1::2], strict=True)
+            (key, None if payload is None else encoded_index + payload)
+            for key, payload in zip(keys, keys_and_payloads[1::2], strict=True)
             if key is not None
         ]
-        suspects = [key for key in keys if key is not None and key[:_BEGINNING_BYTES] in _BEGINNINGS]
-        touched = {_find_generation_class(key) for key in suspects if key.startswith(_CLASS_PREFIXES)}
-        for name in sorted(touched):
+        candidates = [key for key in keys if key is not None and key[:_SHORT_PREFIX_BYTES] in _SHORT_PREFIXES]
+        changed_classes = {_find_generation_class(key) for key in candidates if key.startswith(_CLASS_PREFIXES)}
+        for name in sorted(changed_classes):
             counter = GENERATION_PREFIX + name
             record = self.backend.get(counter)
             count = 0 if record is None else INDEX.unpack(record)[0]
             changes.append((counter, INDEX.pack(count + 1)))
         self.advance(index, term, changes, command)
-        if suspects:
+        if candidates:
             self.traces.record_applied(index, keys)
 
     def apply_noop(self, index: int, term: int) -> None:

@@ -30,7 +30,7 @@ QUEUE_BYTES_MAX: Final = 64 << 20
 # A client that has just received a response often writes again at once, and a command costs far more than one write in
 # it. So a batch waits to reach its recent size, but at most this multiple of the previous command's latency.
 _BATCH_WAIT_FACTOR: Final = 2.0
-GATHER_SECONDS_MAX: Final = 0.01
+BATCH_WAIT_SECONDS_MAX: Final = 0.01
 
 
 class _QueuedWrite(msgspec.Struct, frozen=True):
@@ -42,14 +42,14 @@ class _QueuedWrite(msgspec.Struct, frozen=True):
 class GroupCommit:
     """Implements the storage layer's `WriteLog` on any ordered log. `clock` returns seconds.
 
-    `shortage` returns a message that states how much space must be freed before writes are accepted again.
+    `describe_shortage` returns a message that states how much space must be freed before writes are accepted again.
     """
 
     def __init__(
-        self, log: OrderedLog, clock: Callable[[], float] = time.monotonic, shortage: Callable[[], str] = str
+        self, log: OrderedLog, clock: Callable[[], float] = time.monotonic, describe_shortage: Callable[[], str] = str
     ) -> None:
         self._log = log
-        self._shortage = shortage
+        self._describe_shortage = describe_shortage
         self._clock = clock
         self._proposed_at = 0.0
         self._is_proposed = False  # a command is in flight; there is at most one
@@ -60,9 +60,9 @@ class GroupCommit:
         self._expected = 0  # writes in flight or queued when the last command completed
         self._batch_wait_seconds = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
-        self._newest = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
-        self._newest.resolve(0)
-        self._drained: list[Callable[[], None]] = []
+        self._last_future = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
+        self._last_future.resolve(0)
+        self._drain_waiters: list[Callable[[], None]] = []
         self.batches = ObservationRing()  # writes in each command
         log.watch(self._handle_leadership_change)
 
@@ -83,12 +83,12 @@ class GroupCommit:
         if not self._log.is_active:
             raise NotActive("this node is not active")
         if self._log.is_full:
-            raise LogFull(self._shortage())
+            raise LogFull(self._describe_shortage())
         changes = CURRENT_WRITES.get()
         if changes is not None:
             if changes.era != self._log.era:
                 raise LogBusy("a snapshot was restored meanwhile; nothing was written")
-            changes.record_visible_writes(self._newest)
+            changes.record_visible_writes(self._last_future)
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
@@ -105,7 +105,7 @@ class GroupCommit:
             return future
         size = sum([len(key) + len(payload) if payload else len(key) for key, payload in operations])
         self._queue.append(_QueuedWrite(operations, size, future))
-        self._newest = future
+        self._last_future = future
         self._queued_bytes += size
         if not self._is_proposed:
             self._schedule_proposal()
@@ -121,9 +121,9 @@ class GroupCommit:
     async def drain(self) -> None:
         """Wait until everything queued is settled."""
         while self._queue or self._is_proposed:
-            settled = asyncio.get_running_loop().create_future()
-            self._drained.append(lambda settled=settled: settled.done() or settled.set_result(None))  # type: ignore[misc]
-            await settled
+            waiter = asyncio.get_running_loop().create_future()
+            self._drain_waiters.append(lambda waiter=waiter: waiter.done() or waiter.set_result(None))  # type: ignore[misc]
+            await waiter
 
     def reject_queued_writes(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
@@ -140,11 +140,11 @@ class GroupCommit:
             return
         if len(self._queue) >= self._expected or self._queued_bytes >= BATCH_BYTES_MAX:
             self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._pump)
+            asyncio.get_running_loop().call_soon(self._propose_batch)
         elif self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._batch_wait_seconds, self._pump)
+            self._timer = asyncio.get_running_loop().call_later(self._batch_wait_seconds, self._propose_batch)
 
-    def _pump(self) -> None:
+    def _propose_batch(self) -> None:
         self._is_scheduled = False
         if self._timer is not None:
             self._timer.cancel()
@@ -154,11 +154,11 @@ class GroupCommit:
             self._is_proposed = True
             self._proposed_at = self._clock()
             self.batches.observe(len(batch))
-            proposed = self._log.propose(encode_write([op for waiting in batch for op in waiting.operations]))
-            if proposed.done():
-                self._resolve_batch(batch, proposed)
+            proposal = self._log.propose(encode_write([op for write in batch for op in write.operations]))
+            if proposal.done():
+                self._resolve_batch(batch, proposal)
             else:
-                proposed.add_done_callback(partial(self._handle_proposal_done, batch))
+                proposal.add_done_callback(partial(self._handle_proposal_done, batch))
 
     def _dequeue_batch(self) -> list[_QueuedWrite]:
         queue = self._queue
@@ -170,40 +170,40 @@ class GroupCommit:
         self._queued_bytes -= size
         return batch
 
-    def _handle_proposal_done(self, batch: list[_QueuedWrite], proposed: asyncio.Future[int]) -> None:
-        self._resolve_batch(batch, proposed)
+    def _handle_proposal_done(self, batch: list[_QueuedWrite], proposal: asyncio.Future[int]) -> None:
+        self._resolve_batch(batch, proposal)
         if self._queue:
             self._schedule_proposal()
 
-    def _resolve_batch(self, batch: list[_QueuedWrite], proposed: asyncio.Future[int]) -> None:
+    def _resolve_batch(self, batch: list[_QueuedWrite], proposal: asyncio.Future[int]) -> None:
         self._is_proposed = False
         self._expected = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
-        self._batch_wait_seconds = min((self._clock() - self._proposed_at) * _BATCH_WAIT_FACTOR, GATHER_SECONDS_MAX)
-        error = proposed.exception()
+        self._batch_wait_seconds = min((self._clock() - self._proposed_at) * _BATCH_WAIT_FACTOR, BATCH_WAIT_SECONDS_MAX)
+        error = proposal.exception()
         if error is None:
-            index = proposed.result()
-            for waiting in batch:
-                waiting.future.resolve(index)
+            index = proposal.result()
+            for write in batch:
+                write.future.resolve(index)
         else:
             self._reject_batch(batch, error)
         self._wake_drain_waiters()
 
     def _wake_drain_waiters(self) -> None:
-        if self._drained and not self._queue and not self._is_proposed:
-            drained, self._drained = self._drained, []
-            for wake in drained:
-                wake()
+        if self._drain_waiters and not self._queue and not self._is_proposed:
+            waiters, self._drain_waiters = self._drain_waiters, []
+            for waiter in waiters:
+                waiter()
 
     def _reject_batch(self, batch: list[_QueuedWrite], error: BaseException) -> None:
         """Fail a batch and all writes queued after it, because they may depend on it."""
-        is_certain = isinstance(error, ProposalRejected)
-        if not is_certain and not isinstance(error, ProposalTimedOut):
+        is_rejected = isinstance(error, ProposalRejected)
+        if not is_rejected and not isinstance(error, ProposalTimedOut):
             self._failure = error
-        error_type = _choose_error_type(error) if is_certain and self._log.is_active else NotActive
-        for waiting in batch:
+        error_type = _choose_error_type(error) if is_rejected and self._log.is_active else NotActive
+        for write in batch:
             _fail_write(
-                waiting,
-                self._build_rejection(error_type, str(error)) if is_certain else CommitUnknown(str(error)),
+                write,
+                self._build_rejection(error_type, str(error)) if is_rejected else CommitUnknown(str(error)),
                 error,
             )
         self._reject_queued(error_type, error)
@@ -220,13 +220,13 @@ class GroupCommit:
 
     def _build_rejection(self, error_type: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
         """Build the error for a rejected write. LogFull states how much space is needed."""
-        return error_type(self._shortage() if error_type is LogFull else reason)
+        return error_type(self._describe_shortage() if error_type is LogFull else reason)
 
 
 def _choose_error_type(error: BaseException) -> type[LogBusy]:
     return LogFull if isinstance(error, ProposalDiskFull) else LogBusy
 
 
-def _fail_write(waiting: _QueuedWrite, error: Exception, cause: BaseException) -> None:
+def _fail_write(write: _QueuedWrite, error: Exception, cause: BaseException) -> None:
     error.__cause__ = cause
-    waiting.future.fail(error)
+    write.future.fail(error)

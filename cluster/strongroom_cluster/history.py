@@ -21,13 +21,13 @@ _OFFSETS_MAX: Final = 64
 
 
 class CommittedEntry(NamedTuple):
-    """The entry with the index `at`.
+    """The entry with the index `log_index`.
 
     `command` is empty if the entry changes no record. It is None if the state was replaced at this index, or if only
     the term is known: a reader can continue after such an entry, but not across it.
     """
 
-    at: int
+    log_index: int
     term: int
     command: bytes | None
 
@@ -65,7 +65,7 @@ class LogHistory:
         self._tail: dict[int, CommittedEntry] = {}
         self._tail_bytes = 0
         self._tail_first = 0
-        self._grown = asyncio.Event()
+        self._entry_appended = asyncio.Event()
 
     @property
     def end(self) -> CommittedEntry:
@@ -87,10 +87,10 @@ class LogHistory:
     async def wait_for_entry(self, after: int, seconds: float) -> None:
         """Wait up to `seconds` for an entry above index `after`. Requires `retain`."""
         if self._machine.applied_index <= after:
-            self._grown.clear()
+            self._entry_appended.clear()
             try:
                 async with asyncio.timeout(seconds):
-                    await self._grown.wait()
+                    await self._entry_appended.wait()
             except TimeoutError:
                 return
 
@@ -140,7 +140,7 @@ class LogHistory:
         while self._tail_bytes > TAIL_BYTES_MAX and self._tail_first < index:
             self._tail_bytes -= self._tail.pop(self._tail_first).size_bytes
             self._tail_first += 1
-        self._grown.set()
+        self._entry_appended.set()
 
 
 class JournalReader:

@@ -139,7 +139,7 @@ class FileJournal:
         if rewrite and self._segments:
             self._rewrite_segment(self._segments[-1])
         if create and not self._segments:
-            self._begin_segment(1, 0)
+            self._create_segment(1, 0)
         self.written_bytes = self.size_bytes
 
     @property
@@ -159,7 +159,7 @@ class FileJournal:
         encoded = record.encode(index, term, self._durable, data)
         if not self._segments or self._segments[-1].end + self._buffered + len(encoded) > self._segments[-1].size:
             self.sync()
-            self._begin_segment(index, len(encoded))
+            self._create_segment(index, len(encoded))
         self._buffer.append(encoded)
         self._buffered += len(encoded)
         self.last_index = index
@@ -199,22 +199,22 @@ class FileJournal:
     def replay(self, after: int) -> Iterator[JournalEntry]:
         """Yield the entries after index `after`, holding one segment in memory at a time."""
         for position, segment in enumerate(self._segments):
-            following = self._segments[position + 1] if position + 1 < len(self._segments) else None
-            if following is not None and following.first <= after + 1:
+            next_segment = self._segments[position + 1] if position + 1 < len(self._segments) else None
+            if next_segment is not None and next_segment.first <= after + 1:
                 continue
-            yield from self._read_segment(segment, after, following.first - 1 if following else self.last_index)
+            yield from self._read_segment(segment, after, next_segment.first - 1 if next_segment else self.last_index)
 
     def _read_segment(self, segment: Segment, after: int, last: int) -> Iterator[JournalEntry]:
         buffer = memoryview(segment.path.read_bytes())
-        at = HEADER_BYTES
+        offset = HEADER_BYTES
         for index in range(segment.first, last + 1):
-            header = record.decode_header(buffer, at)
-            data = None if header is None else record.read_data(buffer, at, header)
+            header = record.decode_header(buffer, offset)
+            data = None if header is None else record.read_data(buffer, offset, header)
             if header is None or data is None or header.index != index:
-                raise self._build_corruption_error(segment.path, at, index, "is corrupt")
+                raise self._build_corruption_error(segment.path, offset, index, "is corrupt")
             if index > after:
                 yield JournalEntry(index, header.term, data)
-            at += header.record_bytes
+            offset += header.record_bytes
 
     def find_segment(self, index: int) -> Path | None:
         """Return the file that holds an entry, or None if it was dropped. Safe during a sync on another thread."""
@@ -225,14 +225,14 @@ class FileJournal:
 
         The caller deletes the returned files in order.
         """
-        forgotten: list[Path] = []
-        surplus = self.size_bytes - keep_bytes
+        dropped_files: list[Path] = []
+        excess_bytes = self.size_bytes - keep_bytes
         while len(self._segments) > 1 and self._segments[1].first <= index:
-            surplus -= self._segments[0].end - HEADER_BYTES
-            if surplus < 0:
+            excess_bytes -= self._segments[0].end - HEADER_BYTES
+            if excess_bytes < 0:
                 break
-            forgotten.append(self._segments.pop(0).path)
-        return forgotten
+            dropped_files.append(self._segments.pop(0).path)
+        return dropped_files
 
     def truncate_after(self, index: int) -> None:
         """Durably delete all entries after `index`, whether synced or not.
@@ -259,13 +259,13 @@ class FileJournal:
     def _find_offset_after(self, segment: Segment, index: int) -> int:
         """Return the offset of the entry after `index`, or the end of the written data."""
         buffer = segment.path.read_bytes()
-        at = HEADER_BYTES
+        offset = HEADER_BYTES
         for _ in range(segment.first, index + 1):
-            header = record.decode_header(buffer, at)
+            header = record.decode_header(buffer, offset)
             if header is None:
                 break
-            at += header.record_bytes
-        return at
+            offset += header.record_bytes
+        return offset
 
     def reset(self, index: int) -> None:
         """Delete all entries and continue at `index` + 1. The caller must have a durable store at `index`.
@@ -279,19 +279,19 @@ class FileJournal:
             self._segments.pop().path.unlink()
         sync_directory(self._directory)
         self.last_index = self._durable = index
-        self._begin_segment(index + 1, 0)
+        self._create_segment(index + 1, 0)
 
-    def reset_by_rename(self, prepared: Path, old: Path, index: int) -> None:
+    def reset_by_rename(self, new_directory: Path, old_directory: Path, index: int) -> None:
         """Discard all entries like `reset`, but only by renaming directories.
 
-        `prepared` is the directory of a journal that was reset to `index` and closed. The current directory is moved to
-        `old`. A crash may leave no directory; the caller must detect that and create one.
+        `new_directory` holds a journal that was reset to `index` and closed. The current directory is moved to
+        `old_directory`. A crash may leave no directory; the caller must detect that and create one.
         """
         self._buffer.clear()
         self._buffered = 0
         self.close()
-        self._directory.rename(old)
-        prepared.rename(self._directory)
+        self._directory.rename(old_directory)
+        new_directory.rename(self._directory)
         sync_directory(self._directory.parent)
         self.last_index = self._durable = index
         path = segment_path(self._directory, index + 1)
@@ -304,19 +304,21 @@ class FileJournal:
             os.close(self._file)
             self._file = -1
 
-    def _begin_segment(self, first: int, room: int) -> None:
+    def _create_segment(self, first: int, size_bytes: int) -> None:
         """Create the next segment. The file gets its final name only when it is complete and durable."""
         path = segment_path(self._directory, first)
-        draft = path.with_suffix(".new")
-        replaces = bool(self._segments) and self._segments[-1].path == path  # an empty segment that ran out of space
-        size = max(self._segment_bytes, HEADER_BYTES + room)
+        temporary_path = path.with_suffix(".new")
+        replaces_last = (
+            bool(self._segments) and self._segments[-1].path == path
+        )  # an empty segment that ran out of space
+        size = max(self._segment_bytes, HEADER_BYTES + size_bytes)
         try:
-            file = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+            file = os.open(temporary_path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
             try:
                 os.posix_fallocate(file, 0, size)
                 write_all(file, build_segment_header(first), 0)
                 os.fsync(file)
-                draft.rename(path)
+                temporary_path.rename(path)
                 sync_directory(self._directory)
             except OSError:
                 os.close(file)
@@ -324,12 +326,12 @@ class FileJournal:
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
-            draft.unlink(missing_ok=True)
-            if not replaces:
+            temporary_path.unlink(missing_ok=True)
+            if not replaces_last:
                 path.unlink(missing_ok=True)
             raise JournalFull(f"no space for another segment in {self._directory}") from error
         self.close()
-        if replaces:
+        if replaces_last:
             self._segments.pop()
         self._file = file
         self._segments.append(Segment(path, first, HEADER_BYTES, size))
@@ -337,15 +339,15 @@ class FileJournal:
     # Recovery
 
     def _recover_segments(self, trusted_index: int) -> None:
-        for draft in self._directory.glob("*.new"):
-            draft.unlink()
+        for temporary_path in self._directory.glob("*.new"):
+            temporary_path.unlink()
         paths = sorted(self._directory.glob("*.log"))
-        for path, following in zip_longest(paths, paths[1:]):
-            last = parse_name_index(following) - 1 if following else 0
-            if following is not None and last <= trusted_index:
+        for path, next_path in zip_longest(paths, paths[1:]):
+            last = parse_name_index(next_path) - 1 if next_path else 0
+            if next_path is not None and last <= trusted_index:
                 self._register_segment_unverified(path, last)
             else:
-                self._recover_segment(path, is_last=following is None)
+                self._recover_segment(path, is_last=next_path is None)
         self._durable = self.last_index
         if self._segments:
             self._file = os.open(self._segments[-1].path, os.O_RDWR | os.O_CLOEXEC)
@@ -370,29 +372,29 @@ class FileJournal:
         buffer = path.read_bytes()
         first = self._check_head(path, buffer)
         self.last_index = first - 1
-        at = HEADER_BYTES
+        offset = HEADER_BYTES
         while True:
-            state, header = record.classify_record(buffer, at)
-            if state is not record.RecordState.GOOD or header is None:
+            state, header = record.classify_record(buffer, offset)
+            if state is not record.RecordState.VALID or header is None:
                 break
             if header.index != self.last_index + 1:
-                raise self._build_corruption_error(path, at, self.last_index + 1, f"holds index {header.index}")
+                raise self._build_corruption_error(path, offset, self.last_index + 1, f"holds index {header.index}")
             self.last_index = header.index
-            at += header.record_bytes
-        if state is record.RecordState.DAMAGED or (state is record.RecordState.TORN and not is_last):
-            raise self._build_corruption_error(path, at, self.last_index + 1, "is corrupt")
-        witness = record.find_durability_witness(buffer, at, self.last_index + 1)
-        if witness is not None:
-            reason = f"is corrupt (a valid record with index {witness[1].index} follows at {witness[0]})"
-            raise self._build_corruption_error(path, at, self.last_index + 1, reason)
+            offset += header.record_bytes
+        if state is record.RecordState.CORRUPT or (state is record.RecordState.TORN and not is_last):
+            raise self._build_corruption_error(path, offset, self.last_index + 1, "is corrupt")
+        later_record = record.find_durability_proof(buffer, offset, self.last_index + 1)
+        if later_record is not None:
+            reason = f"is corrupt (a valid record with index {later_record[1].index} follows at {later_record[0]})"
+            raise self._build_corruption_error(path, offset, self.last_index + 1, reason)
         size = len(buffer)
-        if record.count_written_bytes(buffer) > at:
-            size = zero_segment_tail(path, at, size)
-            _log.warning("torn journal tail truncated", file=str(path), offset=at, last_index=self.last_index)
-        self._segments.append(Segment(path, first, at, size))
+        if record.count_written_bytes(buffer) > offset:
+            size = zero_segment_tail(path, offset, size)
+            _log.warning("torn journal tail truncated", file=str(path), offset=offset, last_index=self.last_index)
+        self._segments.append(Segment(path, first, offset, size))
 
-    def _build_corruption_error(self, path: Path, at: int, index: int, reason: str) -> JournalCorrupt:
-        return JournalCorrupt(f"{path}: the record at offset {at}, index {index}, {reason}: {CORRUPTION_ADVICE}")
+    def _build_corruption_error(self, path: Path, offset: int, index: int, reason: str) -> JournalCorrupt:
+        return JournalCorrupt(f"{path}: the record at offset {offset}, index {index}, {reason}: {CORRUPTION_ADVICE}")
 
     def _rewrite_segment(self, segment: Segment) -> None:
         data = os.pread(self._file, segment.end, 0)

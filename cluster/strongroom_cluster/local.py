@@ -25,9 +25,9 @@ _SLOW_SYNC_SECONDS: Final = 1.0
 
 
 class _Proposal(NamedTuple):
-    at: int
+    log_index: int
     command: bytes
-    acknowledged: asyncio.Future[int]
+    future: asyncio.Future[int]
 
 
 class LocalLog:
@@ -41,10 +41,10 @@ class LocalLog:
         self._on_failure = on_failure
         self._listeners: list[Callable[[LeadershipState], None]] = []
         self._state = LeadershipState.STANDBY
-        self._waiting: list[_Proposal] = []
-        self._syncing: asyncio.Future[float] | None = None
+        self._queued: list[_Proposal] = []
+        self._sync_future: asyncio.Future[float] | None = None
         self._next_index = 0
-        self.pace = SyncSpeed()
+        self.sync_speed = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
         self._on_applied: list[Callable[[int], None]] = []
 
@@ -70,16 +70,16 @@ class LocalLog:
 
     async def start(self) -> None:
         """Replay the journal entries that the store lacks, then accept writes."""
-        replayed = 0
+        replayed_count = 0
         for entry in self._journal.replay(self._machine.applied_index):
             self._machine.apply(entry.index, entry.term, entry.data)
-            replayed += 1
-            if replayed % 256 == 0:
+            replayed_count += 1
+            if replayed_count % 256 == 0:
                 await asyncio.sleep(0)
-        if replayed:
-            _log.info("journal replayed", entries=replayed, applied_index=self._machine.applied_index)
+        if replayed_count:
+            _log.info("journal replayed", entries=replayed_count, applied_index=self._machine.applied_index)
         self._next_index = self._machine.applied_index + 1
-        self._change(LeadershipState.ACTIVE)
+        self._set_state(LeadershipState.ACTIVE)
 
     def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Call `listener` with the state now and whenever it changes."""
@@ -98,33 +98,33 @@ class LocalLog:
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command. The sync runs inline if the disk is fast, and on a thread otherwise."""
-        acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._state is not LeadershipState.ACTIVE:
-            acknowledged.set_exception(ProposalRejected("the log is not running"))
-            return acknowledged
-        self._waiting.append(_Proposal(self._next_index, command, acknowledged))
+            future.set_exception(ProposalRejected("the log is not running"))
+            return future
+        self._queued.append(_Proposal(self._next_index, command, future))
         self._next_index += 1
-        if self._syncing is None:
+        if self._sync_future is None:
             self._run_sync_round()
-        return acknowledged
+        return future
 
     async def close(self) -> None:
         """Wait for commands in flight, then reject further ones."""
-        while self._syncing is not None and self._state is LeadershipState.ACTIVE:
-            await asyncio.wait([self._syncing])
+        while self._sync_future is not None and self._state is LeadershipState.ACTIVE:
+            await asyncio.wait([self._sync_future])
             await asyncio.sleep(0)
         if self._state is LeadershipState.ACTIVE:
-            self._change(LeadershipState.STANDBY)
+            self._set_state(LeadershipState.STANDBY)
         if self._executor is not None:
             self._executor.shutdown(wait=True)
             self._executor = None
 
     def _run_sync_round(self) -> None:
         """Append and sync all waiting proposals."""
-        batch, self._waiting = self._waiting, []
+        batch, self._queued = self._queued, []
         try:
             batch = self._append_batch(batch)
-            if not self.pace.is_slow:
+            if not self.sync_speed.is_slow:
                 self._record_sync_duration(_measure_seconds(self._journal.sync))
                 self._finish(batch)
                 return
@@ -136,14 +136,16 @@ class LocalLog:
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
-        self._syncing = asyncio.get_running_loop().run_in_executor(self._executor, _measure_seconds, self._journal.sync)
-        self._syncing.add_done_callback(partial(self._handle_sync_done, batch))
+        self._sync_future = asyncio.get_running_loop().run_in_executor(
+            self._executor, _measure_seconds, self._journal.sync
+        )
+        self._sync_future.add_done_callback(partial(self._handle_sync_done, batch))
 
     def _append_batch(self, batch: list[_Proposal]) -> list[_Proposal]:
         """Append proposals to the journal and return those that fit."""
         for proposal in batch:
             try:
-                self._journal.append(proposal.at, TERM, proposal.command)
+                self._journal.append(proposal.log_index, TERM, proposal.command)
             except JournalFull as error:
                 return self._reject_unwritten(batch, error)
         return batch
@@ -153,37 +155,39 @@ class LocalLog:
         _log.error("write rejected: the disk is full", error=str(error))
         last = self._journal.last_index  # the journal may also have discarded appended entries
         self._next_index = last + 1
-        waiting, self._waiting = self._waiting, []
-        self._reject_proposals([other for other in (*batch, *waiting) if other.at > last], str(error), ProposalDiskFull)
-        return [other for other in batch if other.at <= last]
+        queued, self._queued = self._queued, []
+        self._reject_proposals(
+            [other for other in (*batch, *queued) if other.log_index > last], str(error), ProposalDiskFull
+        )
+        return [other for other in batch if other.log_index <= last]
 
-    def _handle_sync_done(self, batch: list[_Proposal], syncing: asyncio.Future[float]) -> None:
-        self._syncing = None
-        error = syncing.exception()
+    def _handle_sync_done(self, batch: list[_Proposal], sync_future: asyncio.Future[float]) -> None:
+        self._sync_future = None
+        error = sync_future.exception()
         if isinstance(error, JournalFull):
             batch = self._reject_unwritten(batch, error)
         elif error is not None:
             self._fail_log(batch, error)
             return
         else:
-            self._record_sync_duration(syncing.result())
+            self._record_sync_duration(sync_future.result())
         self._finish(batch)
-        if self._waiting and self._state is LeadershipState.ACTIVE:
+        if self._queued and self._state is LeadershipState.ACTIVE:
             self._run_sync_round()
 
     def _finish(self, batch: list[_Proposal]) -> None:
         """Apply durable commands and acknowledge them."""
-        for done, proposal in enumerate(batch):
+        for applied_count, proposal in enumerate(batch):
             try:
-                self._machine.apply(proposal.at, TERM, proposal.command)
+                self._machine.apply(proposal.log_index, TERM, proposal.command)
             except StoreFull as error:
-                self._roll_back_batch(batch[done:], error)
+                self._roll_back_batch(batch[applied_count:], error)
                 return
             except Exception as error:  # noqa: BLE001  -- whatever it was, the store and the log differ now
-                self._fail_log(batch[done:], error)
+                self._fail_log(batch[applied_count:], error)
                 return
-            if not proposal.acknowledged.done():
-                proposal.acknowledged.set_result(proposal.at)
+            if not proposal.future.done():
+                proposal.future.set_result(proposal.log_index)
         for listener in self._on_applied:
             listener(self._machine.applied_index)
 
@@ -198,12 +202,12 @@ class LocalLog:
 
     def _fail_log(self, batch: list[_Proposal], error: BaseException) -> None:
         """Stop permanently. It is unknown whether the batch reached the disk."""
-        waiting, self._waiting = self._waiting, []
-        self._change(LeadershipState.FAILED)
+        queued, self._queued = self._queued, []
+        self._set_state(LeadershipState.FAILED)
         for proposal in batch:
-            if not proposal.acknowledged.done():
-                proposal.acknowledged.set_exception(ProposalOutcomeUnknown("the log failed while writing"))
-        self._reject_proposals(waiting, "the log failed before writing")
+            if not proposal.future.done():
+                proposal.future.set_exception(ProposalOutcomeUnknown("the log failed while writing"))
+        self._reject_proposals(queued, "the log failed before writing")
         _log.error("log failed", error=str(error), applied_index=self._machine.applied_index)
         self._on_failure(error)
 
@@ -211,23 +215,23 @@ class LocalLog:
         self, proposals: list[_Proposal], reason: str, error_type: type[ProposalRejected] = ProposalRejected
     ) -> None:
         for proposal in proposals:
-            if not proposal.acknowledged.done():
-                proposal.acknowledged.set_exception(error_type(reason))
+            if not proposal.future.done():
+                proposal.future.set_exception(error_type(reason))
 
     def _record_sync_duration(self, seconds: float) -> None:
-        self.pace.record_sync(seconds)
+        self.sync_speed.record_sync(seconds)
         if seconds > _SLOW_SYNC_SECONDS:
             _log.warning("disk sync is slow", seconds=round(seconds, 3))
 
-    def _change(self, state: LeadershipState) -> None:
+    def _set_state(self, state: LeadershipState) -> None:
         if state is not self._state:
             self._state = state
             for listener in self._listeners:
                 listener(state)
 
 
-def _measure_seconds(work: Callable[[], None]) -> float:
-    """Call `work` and return its duration in seconds."""
+def _measure_seconds(function: Callable[[], None]) -> float:
+    """Call `function` and return its duration in seconds."""
     started_at = time.perf_counter()
-    work()
+    function()
     return time.perf_counter() - started_at

@@ -114,8 +114,8 @@ def find_common_format(members: Members, name: str, connected: Mapping[str, int]
     `connected` maps peers to the format that they read. A disconnected member may return with an older version, so it
     is assumed to read only the current format.
     """
-    others = members.addresses.keys() - {name}
-    return max(members.format, min((connected.get(other, OLDEST_FORMAT) for other in others), default=LATEST_FORMAT))
+    peers = members.addresses.keys() - {name}
+    return max(members.format, min((connected.get(other, OLDEST_FORMAT) for other in peers), default=LATEST_FORMAT))
 
 
 def encode_members(members: Members) -> bytes:
@@ -143,14 +143,17 @@ def decode_members(data: bytes) -> Members:
             version == _FORMAT_WITH_GENERATION and _are_pairs(voters) and _are_pairs(learners) and generation > 0
         ):
             return Members(dict(voters), dict(learners), generation)
-        case [version, list(voters), list(learners), int(generation), int(known)] if (
-            version == _FORMAT_RAISED and _are_pairs(voters) and _are_pairs(learners) and generation >= 0 < known
+        case [version, list(voters), list(learners), int(generation), int(common_format)] if (
+            version == _FORMAT_RAISED
+            and _are_pairs(voters)
+            and _are_pairs(learners)
+            and generation >= 0 < common_format
         ):
-            if known > LATEST_FORMAT:
+            if common_format > LATEST_FORMAT:
                 raise MembersInvalid(
-                    f"the cluster writes format {known}; this program reads {LATEST_FORMAT} and is too old"
+                    f"the cluster writes format {common_format}; this program reads {LATEST_FORMAT} and is too old"
                 )
-            return Members(dict(voters), dict(learners), generation, known)
+            return Members(dict(voters), dict(learners), generation, common_format)
         case _:
             raise MembersInvalid("a configuration has a wrong shape or version")
 

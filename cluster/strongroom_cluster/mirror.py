@@ -20,9 +20,10 @@ APPLIED_POLL_SECONDS: Final = 0.01
 class MirrorLog:
     """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
-    `ask` returns the writer's era once the writer has proved its state current, or raises ProposalRejected. `standing`
-    returns the era in which no such call is needed because no other node can acknowledge writes, or -1. An era is
-    trusted only if `ask` has confirmed it since the file was opened; otherwise it may belong to another file.
+    `request_index` returns the writer's era once the writer has proved its state current, or raises ProposalRejected.
+    `get_standalone_era` returns the era in which no such call is needed because no other node can acknowledge writes,
+    or -1. An era is trusted only if `request_index` has confirmed it since the file was opened; otherwise it may belong
+    to another file.
     """
 
     is_active = False
@@ -32,7 +33,7 @@ class MirrorLog:
     is_behind = False
 
     def __init__(
-        self, backend: LMDBBackend, request_index: Callable[[], Awaitable[int]], standing: Callable[[], int]
+        self, backend: LMDBBackend, request_index: Callable[[], Awaitable[int]], get_standalone_era: Callable[[], int]
     ) -> None:
         self.era = -1
         self.on_applied: list[Callable[[], None]] = []
@@ -40,9 +41,9 @@ class MirrorLog:
         self._backend = backend
         self._machine = StateMachine(backend)
         self._epoch = backend.epoch
-        self._reopening = asyncio.Lock()
+        self._reopen_lock = asyncio.Lock()
         self._request_index = request_index
-        self._standing = standing
+        self._get_standalone_era = get_standalone_era
 
     @property
     def applied_index(self) -> int:
@@ -51,7 +52,7 @@ class MirrorLog:
 
     async def read_index(self) -> int:
         """Catch up with all acknowledged writes. Raises ProposalRejected if the writer cannot prove freshness."""
-        if self._standing() != self.era or self.era < 0:
+        if self._get_standalone_era() != self.era or self.era < 0:
             await self._confirm_era()
         self.poll_changes()
         return self._machine.applied_index
@@ -64,7 +65,7 @@ class MirrorLog:
         read_index = await self._request_index()
         if read_index == self.era:
             return
-        async with self._reopening:
+        async with self._reopen_lock:
             while read_index != self.era:
                 self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
@@ -98,9 +99,9 @@ class MirrorLog:
 
     def propose(self, command: bytes) -> asyncio.Future[int]:  # noqa: ARG002  -- refused whatever it is
         """Reject the command."""
-        refused: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        refused.set_exception(ProposalRejected("this process only reads"))
-        return refused
+        rejection: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        rejection.set_exception(ProposalRejected("this process only reads"))
+        return rejection
 
     def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Report STANDBY once, because the state never changes."""
@@ -120,12 +121,12 @@ class MirrorStore:
         self,
         directory: Path,
         request_index: Callable[[], Awaitable[int]],
-        standing: Callable[[], int],
+        get_standalone_era: Callable[[], int],
         clock: Callable[[], float] = time.time,
     ) -> None:
-        """Map the live store in `folder`. Raises StoreCorrupt."""
+        """Map the live store in `directory`. Raises StoreCorrupt."""
         self.backend = LMDBBackend(directory, read_only=True)
-        self.log = MirrorLog(self.backend, request_index, standing)
+        self.log = MirrorLog(self.backend, request_index, get_standalone_era)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)
 
     @property

@@ -18,7 +18,7 @@ class LogNotifier:
         self.on_applied: list[Callable[[int], None]] = []
         self.on_full: list[Callable[[], None]] = []
         self._applied_index = 0
-        self._seen: tuple[LeadershipState, str | None] = (LeadershipState.STANDBY, None)
+        self._leadership: tuple[LeadershipState, str | None] = (LeadershipState.STANDBY, None)
         self._changes: list[asyncio.Future[None]] = []
         self._indexes: list[tuple[int, asyncio.Future[None]]] = []
 
@@ -38,17 +38,17 @@ class LogNotifier:
 
     def set_leader(self, leader: str | None) -> None:
         """Record the current leader, and wake the tasks that wait for a change of leader or state."""
-        seen = (self.state, leader)
-        if seen == self._seen:
+        leadership = (self.state, leader)
+        if leadership == self._leadership:
             return
-        is_other = leader != self._seen[1]
-        self._seen = seen
-        for listener in self.on_leader if is_other else ():
+        has_leader_changed = leader != self._leadership[1]
+        self._leadership = leadership
+        for listener in self.on_leader if has_leader_changed else ():
             listener(leader)
         changes, self._changes = self._changes, []
-        for waiting in changes:
-            if not waiting.done():
-                waiting.set_result(None)
+        for waiter in changes:
+            if not waiter.done():
+                waiter.set_result(None)
 
     def set_applied_index(self, index: int, fail: Callable[[BaseException], None]) -> None:
         """Record the applied index and notify listeners and waiters.
@@ -64,9 +64,9 @@ class LogNotifier:
         except Exception as error:  # noqa: BLE001  -- see above
             fail(error)
         if self._indexes:
-            for awaited_index, waiting in self._indexes:
-                if awaited_index <= index and not waiting.done():
-                    waiting.set_result(None)
+            for awaited_index, waiter in self._indexes:
+                if awaited_index <= index and not waiter.done():
+                    waiter.set_result(None)
             self._indexes = [pair for pair in self._indexes if pair[0] > index]
 
     async def wait_for_change(self, seconds: float) -> None:
@@ -81,11 +81,11 @@ class LogNotifier:
     async def wait_for_index(self, index: int, seconds: float) -> None:
         """Wait up to `seconds` for `index`, which must not be applied yet, to be applied."""
         applied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        waiting = (index, applied)
-        self._indexes.append(waiting)
+        entry = (index, applied)
+        self._indexes.append(entry)
         await asyncio.wait([applied], timeout=seconds)
         if not applied.done():
-            self._indexes.remove(waiting)
+            self._indexes.remove(entry)
             applied.cancel()
 
 

@@ -181,7 +181,7 @@ class ClusterStore(Protocol):
         ...
 
     @property
-    def peering(self) -> "PeerConnections":
+    def peer_connections(self) -> "PeerConnections":
         """Return the connections to the other nodes."""
         ...
 

@@ -56,9 +56,9 @@ class RecordState(Enum):
     """The state of the record at an offset."""
 
     END = "end"  # nothing was written here
-    GOOD = "good"
+    VALID = "good"
     TORN = "torn"  # a write was interrupted
-    DAMAGED = "damaged"  # no interrupted write explains this
+    CORRUPT = "damaged"  # no interrupted write explains this
 
 
 def encode(index: int, term: int, durable: int, data: bytes) -> bytes:
@@ -67,75 +67,78 @@ def encode(index: int, term: int, durable: int, data: bytes) -> bytes:
     return b"".join((fields, _CRC.pack(crc32(fields)), data, bytes([END_MARK])))
 
 
-def decode_header(buffer: bytes | memoryview, at: int) -> RecordHeader | None:
+def decode_header(buffer: bytes | memoryview, offset: int) -> RecordHeader | None:
     """Decode the header at an offset, or return None if its CRC or length is invalid."""
-    if at + HEADER_BYTES > len(buffer):
+    if offset + HEADER_BYTES > len(buffer):
         return None
-    if _CRC.unpack_from(buffer, at + _FIELDS.size)[0] != crc32(buffer[at : at + _FIELDS.size]):
+    if _CRC.unpack_from(buffer, offset + _FIELDS.size)[0] != crc32(buffer[offset : offset + _FIELDS.size]):
         return None
-    header = RecordHeader(*_FIELDS.unpack_from(buffer, at))
+    header = RecordHeader(*_FIELDS.unpack_from(buffer, offset))
     return header if 0 < header.length <= DATA_BYTES_MAX else None
 
 
-def read_data(buffer: bytes | memoryview, at: int, header: RecordHeader) -> bytes | None:
+def read_data(buffer: bytes | memoryview, offset: int, header: RecordHeader) -> bytes | None:
     """Return the data of the record at an offset, or None if it is truncated or fails its CRC."""
-    start = at + HEADER_BYTES
+    start = offset + HEADER_BYTES
     data = bytes(buffer[start : start + header.length])
     return data if len(data) == header.length and crc32(data) == header.data_crc else None
 
 
-def classify_record(buffer: bytes, at: int) -> tuple[RecordState, RecordHeader | None]:
-    """Classify the record at offset `at`. Bytes beyond the end of `buffer` count as never written."""
-    header = decode_header(buffer, at)
+def classify_record(buffer: bytes, offset: int) -> tuple[RecordState, RecordHeader | None]:
+    """Classify the record at offset `offset`. Bytes beyond the end of `buffer` count as never written."""
+    header = decode_header(buffer, offset)
     if header is not None:
-        if read_data(buffer, at, header) is not None:
-            return RecordState.GOOD, header
-        return (RecordState.TORN if _is_body_torn(buffer, at, header) else RecordState.DAMAGED), header
+        if read_data(buffer, offset, header) is not None:
+            return RecordState.VALID, header
+        return (RecordState.TORN if _is_body_torn(buffer, offset, header) else RecordState.CORRUPT), header
     written = count_written_bytes(buffer)
-    if written <= at:
+    if written <= offset:
         return RecordState.END, None
-    return (RecordState.TORN if _is_header_torn(buffer, at, written) else RecordState.DAMAGED), None
+    return (RecordState.TORN if _is_header_torn(buffer, offset, written) else RecordState.CORRUPT), None
 
 
-def _is_header_torn(buffer: bytes, at: int, written: int) -> bool:
+def _is_header_torn(buffer: bytes, offset: int, written: int) -> bool:
     """Return whether a header is invalid because only its start, or only one of its sectors, was written."""
-    if written < at + HEADER_BYTES:
+    if written < offset + HEADER_BYTES:
         return True
-    border = at - at % SECTOR_BYTES + SECTOR_BYTES
-    parts = (buffer[at : min(border, at + HEADER_BYTES)], buffer[border : at + HEADER_BYTES])
+    sector_boundary = offset - offset % SECTOR_BYTES + SECTOR_BYTES
+    parts = (
+        buffer[offset : min(sector_boundary, offset + HEADER_BYTES)],
+        buffer[sector_boundary : offset + HEADER_BYTES],
+    )
     return any(part and not any(part) for part in parts)
 
 
-def _is_body_torn(buffer: bytes, at: int, header: RecordHeader) -> bool:
+def _is_body_torn(buffer: bytes, offset: int, header: RecordHeader) -> bool:
     """Return whether the data is invalid because its end, or an entire sector of it, was never written."""
-    end = at + header.record_bytes
+    end = offset + header.record_bytes
     if end > len(buffer) or buffer[end - 1] == 0:
         return True
-    first = -(-(at + HEADER_BYTES) // SECTOR_BYTES) * SECTOR_BYTES
+    first = -(-(offset + HEADER_BYTES) // SECTOR_BYTES) * SECTOR_BYTES
     zeros = bytes(SECTOR_BYTES)
     return any(
         buffer[sector : sector + SECTOR_BYTES] == zeros for sector in range(first, end - SECTOR_BYTES + 1, SECTOR_BYTES)
     )
 
 
-def find_durability_witness(buffer: bytes, at: int, index: int) -> tuple[int, RecordHeader] | None:
-    """Return the offset and header of the first intact record after `at` that shows `index` to be durable.
+def find_durability_proof(buffer: bytes, offset: int, index: int) -> tuple[int, RecordHeader] | None:
+    """Return the offset and header of the first intact record after `offset` that shows `index` to be durable.
 
-    Every offset is searched, because the length of the record at `at` may be corrupt. Runs in linear time.
+    Every offset is searched, because the length of the record at `offset` may be corrupt. Runs in linear time.
     """
     written = buffer[: count_written_bytes(buffer)] + b"\x00"
     # Indexes after this one share their upper five bytes with it, or with it plus 2**24.
-    marks = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
+    index_prefixes = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
     candidates: list[tuple[int, RecordHeader]] = []
-    for mark in marks:
-        position = written.find(mark, at + 4)
+    for index_prefix in index_prefixes:
+        position = written.find(index_prefix, offset + 4)
         while position >= 0:
             start = position - 4
-            header = decode_header(written, start) if start > at else None
+            header = decode_header(written, start) if start > offset else None
             if header is not None and header.durable >= index and read_data(written, start, header) is not None:
                 candidates.append((start, header))
                 break
-            position = written.find(mark, position + 1)
+            position = written.find(index_prefix, position + 1)
     return min(candidates, key=lambda pair: pair[0], default=None)
 
 

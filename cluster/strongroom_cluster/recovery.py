@@ -46,30 +46,32 @@ class StoreSource(Enum):
 
 
 def choose_store_source(
-    marker: StateMarker | None, boot: str, checkpoint: int | None, *, has_live: bool, journal_first: int | None
+    marker: StateMarker | None, boot: str, checkpoint: int | None, *, has_live_store: bool, journal_first: int | None
 ) -> StoreSource:
     """Choose the source of the live store. `journal_first` is None without a journal. Raises StoreCorrupt.
 
     `boot` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
     """
-    if has_live and marker is not None and marker.is_store_intact(boot):
+    if has_live_store and marker is not None and marker.is_store_intact(boot):
         return StoreSource.LIVE
     if checkpoint is not None:
         if journal_first is not None and journal_first > checkpoint + 1:
             raise StoreCorrupt(
-                f"the journal begins at {journal_first}, after the checkpoint at {checkpoint}: {_ADVICE}"
+                f"the journal begins at {journal_first}, after the checkpoint at {checkpoint}: {_CORRUPTION_ADVICE}"
             )
         return StoreSource.CHECKPOINT
     if journal_first is None:
-        if has_live or marker is not None:
-            raise StoreCorrupt(f"the store was not closed cleanly, and there is no journal: {_ADVICE}")
+        if has_live_store or marker is not None:
+            raise StoreCorrupt(f"the store was not closed cleanly, and there is no journal: {_CORRUPTION_ADVICE}")
         return StoreSource.FRESH
     if journal_first != 1:
-        raise StoreCorrupt(f"the journal begins at {journal_first} and there is no checkpoint before it: {_ADVICE}")
+        raise StoreCorrupt(
+            f"the journal begins at {journal_first} and there is no checkpoint before it: {_CORRUPTION_ADVICE}"
+        )
     return StoreSource.JOURNAL
 
 
-_ADVICE: Final = "restore the storage directory from a backup, or restore a snapshot into an empty directory"
+_CORRUPTION_ADVICE: Final = "restore the storage directory from a backup, or restore a snapshot into an empty directory"
 
 
 class StoreDirectory:
@@ -100,8 +102,8 @@ class StoreDirectory:
         names = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
         first = int(names[0].stem) if names and names[0].stem.isdecimal() else None
         latest = max(list_checkpoints(self.path), default=None)
-        has_live = (self.live / DATA_FILE).exists()
-        source = choose_store_source(marker, read_boot_id(), latest, has_live=has_live, journal_first=first)
+        has_live_store = (self.live / DATA_FILE).exists()
+        source = choose_store_source(marker, read_boot_id(), latest, has_live_store=has_live_store, journal_first=first)
         if source is not StoreSource.LIVE:
             self._rebuild_live_store(None if latest is None else list_checkpoints(self.path)[latest])
         return source, marker is not None and marker.is_clean
@@ -133,9 +135,9 @@ class StoreDirectory:
         shutil.rmtree(self.live, ignore_errors=True)
         self.live.mkdir(mode=0o700)
         if checkpoint is not None:
-            draft = self.live / "rebuilding"
-            copy_file(checkpoint / DATA_FILE, draft)
-            draft.rename(self.live / DATA_FILE)
+            temporary_path = self.live / "rebuilding"
+            copy_file(checkpoint / DATA_FILE, temporary_path)
+            temporary_path.rename(self.live / DATA_FILE)
         sync_directory(self.live)
 
 

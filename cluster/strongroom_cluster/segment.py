@@ -66,18 +66,18 @@ def parse_name_index(path: Path) -> int:
     return int(path.stem)
 
 
-def zero_segment_tail(path: Path, at: int, size: int) -> int:
-    """Durably zero a segment from offset `at` on. Return the file's size, which shrinks if the disk is full."""
+def zero_segment_tail(path: Path, offset: int, size: int) -> int:
+    """Durably zero a segment from offset `offset` on. Return the file's size, which shrinks if the disk is full."""
     file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
-        os.ftruncate(file, at)
+        os.ftruncate(file, offset)
         try:
             os.posix_fallocate(file, 0, size)
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
-            os.ftruncate(file, at)
-            size = at
+            os.ftruncate(file, offset)
+            size = offset
         os.fsync(file)
     finally:
         os.close(file)

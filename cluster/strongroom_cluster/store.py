@@ -26,7 +26,7 @@ from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("strongroom.store")
 
-_SHORTAGE: Final = f"{SEGMENT_BYTES >> 20} MiB must be free, for that is how the log grows"
+_DISK_FULL_MESSAGE: Final = f"{SEGMENT_BYTES >> 20} MiB must be free, for that is how the log grows"
 
 
 def _ignore_failure(_error: BaseException) -> None:
@@ -38,12 +38,12 @@ class StoreFiles:
 
     def __init__(
         self,
-        folder: StoreDirectory,
+        store_directory: StoreDirectory,
         backend: LMDBBackend,
         journal: FileJournal | None = None,
         checkpointer: Checkpointer | None = None,
     ) -> None:
-        self.folder = folder
+        self.store_directory = store_directory
         self.backend = backend
         self.journal = journal
         self.checkpointer = checkpointer
@@ -66,11 +66,11 @@ class StoreFiles:
         self.backend.close()
         try:
             if is_clean:
-                self.folder.write_marker(is_clean=True)
+                self.store_directory.write_marker(is_clean=True)
         except OSError as error:
             _log.warning("cannot record a clean shutdown; the next start recovers the store", reason=str(error))
         finally:
-            self.folder.unlock()
+            self.store_directory.unlock()
 
 
 class LocalStore:
@@ -87,7 +87,7 @@ class LocalStore:
         self.backend = backend
         self.log = log
         self.history = history
-        self.group = GroupCommit(log, shortage=lambda: _SHORTAGE)
+        self.group = GroupCommit(log, describe_shortage=lambda: _DISK_FULL_MESSAGE)
         self.barrier = Barrier(backend, self.group, clock)
         self._files = files
         self._is_closed = False
@@ -157,7 +157,7 @@ def open_store(
         raise
     machine = StateMachine(backend)
     log = LocalLog(journal, machine, on_failure)
-    checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, pace=log.pace)
+    checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, sync_speed=log.sync_speed)
     log.after_apply(checkpointer.after_apply)
     return LocalStore(backend, log, checkpointer.history, clock, StoreFiles(directory, backend, journal, checkpointer))
 

@@ -67,13 +67,17 @@ class RequestTraces:
         """Record the tagged transactions among the keys of an applied command."""
         if not self._sent:
             return
-        for at, key in enumerate(keys):
+        for position, key in enumerate(keys):
             if key is not None and key.startswith(REQUEST_TAG_PREFIX):
                 request, _, count = key[len(REQUEST_TAG_PREFIX) :].rpartition(b"/")
                 trace = self._sent.get(request)
                 if trace is not None:
-                    own = keys[at - int(count) : at]
-                    trace.written.append(TracedWrite(index, tuple(one.decode() for one in own if one is not None)))
+                    tagged_keys = keys[position - int(count) : position]
+                    trace.written.append(
+                        TracedWrite(
+                            index, tuple(tagged_key.decode() for tagged_key in tagged_keys if tagged_key is not None)
+                        )
+                    )
 
     def discard_all(self) -> None:
         """Discard all traces after the state was replaced, because this node has not seen the skipped entries."""

@@ -21,8 +21,8 @@ from strongroom_storage.errors import StorageError
 from strongroom_storage.files import sync_directory
 
 _APPLIED: Final = Struct(">QQ")
-_RUN_RECORDS: Final = 256
-_DRAFT: Final = "arriving"
+_BATCH_RECORDS: Final = 256
+_TEMPORARY_DIRECTORY: Final = "arriving"
 _ROSTER_PREFIX: Final = b"core/raft/nodes/"
 """The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
 
@@ -32,74 +32,78 @@ class TransferRejected(StorageError):
 
 
 class ExportedState(NamedTuple):
-    """The entire stored state as of the entry with index `at` and term `term`."""
+    """The entire stored state as of the entry with index `log_index` and term `term`."""
 
-    moment: ReadView
-    at: int
+    view: ReadView
+    log_index: int
     term: int
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate in key order over the records that are independent of the storage type and of its nodes."""
-        return (item for item in self.moment.items() if is_archived(item[0]) and not item[0].startswith(_ROSTER_PREFIX))
+        return (item for item in self.view.items() if is_archived(item[0]) and not item[0].startswith(_ROSTER_PREFIX))
 
 
 @contextmanager
 def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
     """Yield a point-in-time view of a store, valid until the block exits."""
-    at, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
+    index, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
     read_view = backend.open_read_view()
     try:
-        yield ExportedState(read_view, at, term)
+        yield ExportedState(read_view, index, term)
     finally:
         read_view.close()
 
 
-def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[Change] = ()) -> None:
-    """Create a journal-based storage in an empty directory. `own` holds records specific to that storage.
+def import_state_into_directory(path: Path, state: ExportedState, local_records: Sequence[Change] = ()) -> None:
+    """Create a journal-based storage in an empty directory. `local_records` holds records specific to that storage.
 
     The journal starts after the state, so a checkpoint is created too. Raises TransferRejected or StoreLocked.
     """
     directory = StoreDirectory(path)
-    draft = path / _DRAFT
+    temporary_path = path / _TEMPORARY_DIRECTORY
     try:
-        shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
+        shutil.rmtree(temporary_path, ignore_errors=True)  # left by an interrupted migration
         require_empty_directory(path)
-        live, checkpoint = draft / "store", draft / f"{CHECKPOINT_PREFIX}{state.at:020d}"
+        live, checkpoint = temporary_path / "store", temporary_path / f"{CHECKPOINT_PREFIX}{state.log_index:020d}"
         for created_path in (live, checkpoint):
             created_path.mkdir(mode=0o700, parents=True)
-        _write_store(live, state, own)
+        _write_store(live, state, local_records)
         copy_file(live / DATA_FILE, checkpoint / DATA_FILE)
-        journal = FileJournal(draft / "journal", create=True)
-        journal.reset(state.at)
+        journal = FileJournal(temporary_path / "journal", create=True)
+        journal.reset(state.log_index)
         journal.close()
-        for created_path in (live, checkpoint, draft):
+        for created_path in (live, checkpoint, temporary_path):
             sync_directory(created_path)
         # Move the live store last, so that an incomplete directory fails to open with a clear error.
-        for created_path in (draft / "journal", checkpoint, live):
+        for created_path in (temporary_path / "journal", checkpoint, live):
             created_path.rename(path / created_path.name)
-        draft.rmdir()
+        temporary_path.rmdir()
         directory.write_marker(is_clean=True)
     finally:
-        shutil.rmtree(draft, ignore_errors=True)
+        shutil.rmtree(temporary_path, ignore_errors=True)
         directory.unlock()
 
 
-_EMPTY: Final = frozenset({"lock", "node-id", "lost+found"})
+_IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
 
 
 def require_empty_directory(path: Path) -> None:
     """Raise TransferRejected if a directory exists and cannot receive a state."""
-    if path.exists() and (others := sorted({entry.name for entry in path.iterdir()} - _EMPTY - {_DRAFT})):
-        raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; specify an empty directory")
+    if path.exists() and (
+        unexpected_files := sorted({entry.name for entry in path.iterdir()} - _IGNORED_FILES - {_TEMPORARY_DIRECTORY})
+    ):
+        raise TransferRejected(
+            f"{path} is not empty: it has {', '.join(unexpected_files[:5])}; specify an empty directory"
+        )
 
 
-def _write_store(directory: Path, state: ExportedState, own: Sequence[Change]) -> None:
+def _write_store(directory: Path, state: ExportedState, local_records: Sequence[Change]) -> None:
     store = LMDBBackend(directory)
     try:
         records = state.records()
-        while run := list(islice(records, _RUN_RECORDS)):
+        while run := list(islice(records, _BATCH_RECORDS)):
             store.append(run)
-        store.apply([*own, (APPLIED_KEY, _APPLIED.pack(state.at, state.term))])
+        store.apply([*local_records, (APPLIED_KEY, _APPLIED.pack(state.log_index, state.term))])
         store.sync()
     finally:
         store.close()

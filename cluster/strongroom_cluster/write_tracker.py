@@ -33,7 +33,7 @@ class RequestWrites(msgspec.Struct):
     """The latest write that was in flight when this request opened a transaction."""
     request: str = ""
     """The ID of a forwarded request that its sender traces in the log (`traces.py`); otherwise empty."""
-    is_over: Callable[[], bool] = bool
+    has_lost_leadership: Callable[[], bool] = msgspec.field(name="is_over", default=bool)
     """For a traced request: whether this node has lost leadership since it arrived, even if only temporarily."""
 
     @property
@@ -47,8 +47,8 @@ class RequestWrites(msgspec.Struct):
         self.pending += 1
         future.add_done_callback(partial(self._record_outcome, future))
 
-    def record_visible_writes(self, newest: WriteFuture) -> None:
-        """Record that a new transaction sees all writes up to `newest`.
+    def record_visible_writes(self, last_write: WriteFuture) -> None:
+        """Record that a new transaction sees all writes up to `last_write`.
 
         Raises NotActive if an earlier transaction saw a write that failed, because nothing derived from it may be
         written. Also raises NotActive if leadership was interrupted since the request was forwarded, because the sender
@@ -56,10 +56,10 @@ class RequestWrites(msgspec.Struct):
         """
         if self.basis is not None and self.basis.error is not None:
             raise NotActive("a write that this request read was not committed")
-        if self.request and self.is_over():
+        if self.request and self.has_lost_leadership():
             raise NotActive("the node that forwarded this request has since switched to another leader")
-        if not newest.is_settled:
-            self.basis = newest
+        if not last_write.is_settled:
+            self.basis = last_write
 
     async def wait_for_seen_writes(self) -> None:
         """Wait until all writes that the request has seen are committed.

@@ -42,15 +42,15 @@ async def test_checkpoint_is_retried_after_a_full_disk(tmp_path: Path, store, mo
     with monkeypatch.context() as patch:
         patch.setattr(LMDBSnapshot, "copy_to", copy_to_full_disk)
         checkpointer.after_apply(20)
-        while checkpointer._running is not None:
+        while checkpointer._copy_future is not None:
             await asyncio.sleep(0.001)
     assert not (tmp_path / "new-checkpoint").exists()
     assert not list_checkpoints(tmp_path)
     checkpointer.after_apply(20)
-    assert checkpointer._running is None
+    assert checkpointer._copy_future is None
     clock[0] += checkpoint.RETRY_SECONDS
     checkpointer.after_apply(20)
-    while checkpointer._running is not None:
+    while checkpointer._copy_future is not None:
         await asyncio.sleep(0.001)
     assert list(list_checkpoints(tmp_path)) == [20]
     await checkpointer.close()
@@ -60,13 +60,13 @@ async def test_checkpoint_is_retried_after_a_full_disk(tmp_path: Path, store, mo
 async def test_syncs_leave_the_event_loop_during_a_checkpoint(tmp_path: Path, store, monkeypatch, fails) -> None:
     backend, machine, journal = store
     sync_speed = SyncSpeed()
-    checkpointer = Checkpointer(tmp_path, backend, journal, machine, pace=sync_speed)
+    checkpointer = Checkpointer(tmp_path, backend, journal, machine, sync_speed=sync_speed)
     if fails:
         monkeypatch.setattr(LMDBSnapshot, "copy_to", copy_to_full_disk)
     assert not sync_speed.is_slow
     checkpointer.start_checkpoint()
     assert sync_speed.is_slow
-    while checkpointer._running is not None:
+    while checkpointer._copy_future is not None:
         assert sync_speed.is_slow
         await asyncio.sleep(0.001)
     assert not sync_speed.is_slow

@@ -27,7 +27,7 @@ class NewMessage(formats.WireMessage, frozen=True, tag=77):
 
 @pytest.mark.parametrize(
     ("declared", "pinned"),
-    [(messages._OLDEST, FIRST_MESSAGES), (frames._OLDEST, FIRST_FRAMES)],
+    [(messages._FIRST_RELEASE_FIELD_COUNTS, FIRST_MESSAGES), (frames._FIRST_RELEASE_FIELD_COUNTS, FIRST_FRAMES)],
     ids=["raft", "forward"],
 )
 def test_field_counts_of_the_first_release_are_pinned(declared: dict, pinned: dict) -> None:

@@ -48,7 +48,7 @@ async def test_forwarded_write_is_tagged_and_rejected_after_the_term_ends() -> N
     """The forwarding node looks for the tag in the log, and may have resent the request to the new leader."""
     log, has_ended = SlowLog(), False
     commit = GroupCommit(log, FakeClock(1.0))
-    token = CURRENT_WRITES.set(RequestWrites(request="r", is_over=lambda: has_ended))
+    token = CURRENT_WRITES.set(RequestWrites(request="r", has_lost_leadership=lambda: has_ended))
     try:
         commit.admit()
         commit.submit([(b"k", b"v"), (b"l", None)])
@@ -129,7 +129,7 @@ async def test_staggered_writes_are_gathered_up_to_the_previous_batch_size(monke
     assert len(log.proposals) == 1  # the stale timer does not flush the next batch
 
 
-@pytest.mark.parametrize(("seconds", "delay"), [(0.003, 0.006), (0.08, group_commit.GATHER_SECONDS_MAX)])
+@pytest.mark.parametrize(("seconds", "delay"), [(0.003, 0.006), (0.08, group_commit.BATCH_WAIT_SECONDS_MAX)])
 async def test_gathering_delay_is_bounded(monkeypatch: pytest.MonkeyPatch, seconds: float, delay: float) -> None:
     """The delay is a multiple of the last commit latency, capped at a few milliseconds in case of one slow sync."""
     log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)

@@ -64,11 +64,11 @@ async def propose(store, count, start=0):
 async def follow(store, after, bytes_max):
     commands = []
     while entries := await store.history.read_after(after, bytes_max):
-        assert [entry.at for entry in entries] == list(range(after + 1, after + 1 + len(entries)))
+        assert [entry.log_index for entry in entries] == list(range(after + 1, after + 1 + len(entries)))
         assert len(entries) == 1 or sum(entry.size_bytes for entry in entries) <= bytes_max
-        assert (await store.history.read_entry(entries[-1].at)).term == entries[-1].term
+        assert (await store.history.read_entry(entries[-1].log_index)).term == entries[-1].term
         commands += [entry.command for entry in entries if entry.command]
-        after = entries[-1].at
+        after = entries[-1].log_index
     assert after == store.applied_index
     return commands
 

@@ -267,15 +267,15 @@ def test_pending_appends_share_one_sync(tmp_path: Path) -> None:
 def test_record_search_terminates_on_arbitrary_bytes(junk: bytes, index: int) -> None:
     state, _ = record.classify_record(junk, 0)
     assert state in record.RecordState
-    record.find_durability_witness(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
+    record.find_durability_proof(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
 
 
 def test_durability_witness_is_found_at_any_offset() -> None:
     junk = b"\x00\x00\x00\x00\x00\x07" * 9
     valid_record = record.encode(300, 2, 299, b"data")
     header = record.RecordHeader(4, 300, 2, 299, crc32(b"data"))
-    assert record.find_durability_witness(junk + valid_record, 0, 7) == (len(junk), header)
-    assert record.find_durability_witness(junk + valid_record, 0, 300) is None
+    assert record.find_durability_proof(junk + valid_record, 0, 7) == (len(junk), header)
+    assert record.find_durability_proof(junk + valid_record, 0, 300) is None
 
 
 def test_header_with_an_oversized_length_is_rejected() -> None:

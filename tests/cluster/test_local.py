@@ -198,11 +198,11 @@ async def test_entries_rolled_back_after_a_torn_write_are_not_acknowledged(
     await log.start()
     assert await log.propose(put(b"1")) == 1
     disk.folders, disk.tears = [tmp_path], 50
-    log._waiting = [
+    log._queued = [
         local._Proposal(index, put(b"%d" % index, b"\x00" + bytes(2000)), asyncio.get_running_loop().create_future())
         for index in (2, 3, 4)
     ]
-    rejected = [proposal.acknowledged for proposal in log._waiting]
+    rejected = [proposal.future for proposal in log._queued]
     log._next_index = 5
     log._run_sync_round()
     for future in rejected:

@@ -41,16 +41,19 @@ def test_store_source_depends_on_marker_checkpoint_and_journal(
 ) -> None:
     if expected is StoreCorrupt:
         with pytest.raises(StoreCorrupt, match="restore"):
-            choose_store_source(marker, BOOT, checkpoint, has_live=has_live, journal_first=journal_first)
+            choose_store_source(marker, BOOT, checkpoint, has_live_store=has_live, journal_first=journal_first)
     else:
-        assert choose_store_source(marker, BOOT, checkpoint, has_live=has_live, journal_first=journal_first) is expected
+        assert (
+            choose_store_source(marker, BOOT, checkpoint, has_live_store=has_live, journal_first=journal_first)
+            is expected
+        )
 
 
 def test_live_store_is_trusted_only_after_a_clean_shutdown_or_in_the_same_boot() -> None:
     markers = (None, KILLED, CLEAN, CLEAN_BEFORE, POWER_LOST, StateMarker("", is_clean=False))
     for marker, checkpoint, first, boot in itertools.product(markers, (None, 5), (None, 1, 9), (BOOT, "")):
         try:
-            source = choose_store_source(marker, boot, checkpoint, has_live=True, journal_first=first)
+            source = choose_store_source(marker, boot, checkpoint, has_live_store=True, journal_first=first)
         except StoreCorrupt:
             continue
         if source is StoreSource.LIVE:

@@ -120,7 +120,7 @@ async def test_after_power_loss_the_live_store_is_rebuilt(tmp_path: Path) -> Non
     for number in range(40):
         await put(store, (f"{number}", bytes(500)))
     store._files.checkpointer.start_checkpoint()
-    await wait_until(lambda: store._files.checkpointer._running is None)
+    await wait_until(lambda: store._files.checkpointer._copy_future is None)
     assert list_checkpoints(tmp_path / "a")
     await put(store, ("after", b"checkpoint"))
     expected = read_records(store)
@@ -173,7 +173,7 @@ async def test_checkpoints_truncate_the_journal(tmp_path: Path) -> None:
     for number in range(80):
         await put(store, ("same", bytes(1 << 20)), (f"{number}", b"v"))
     files = store._files
-    await wait_until(lambda: files.checkpointer._running is None)
+    await wait_until(lambda: files.checkpointer._copy_future is None)
     await wait_until(lambda: len(list(path.iterdir())) == len(files.journal._segments))
     assert not (path / f"{1:020d}.log").exists()
     assert sum(file.stat().st_size for file in path.iterdir()) < 64 << 20

@@ -47,4 +47,4 @@ async def test_write_with_an_unknown_outcome_stays_an_effect_after_a_later_rejec
 
 async def test_traced_request_opens_no_transaction_after_leadership_was_interrupted():
     with pytest.raises(NotActive, match="another leader"):
-        RequestWrites(request="r", is_over=lambda: True).record_visible_writes(WriteFuture())
+        RequestWrites(request="r", has_lost_leadership=lambda: True).record_visible_writes(WriteFuture())

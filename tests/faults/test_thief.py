@@ -91,7 +91,7 @@ class StolenKeys:
         async def send(authority: StoredCA) -> bool:
             trusted = b"".join(each.certificate for each in self.authorities)
             credentials = issue_node_certificate(
-                ClusterCA(authority.certificate, SecretBytes(authority.key)), name, time.time(), also_trusted=trusted
+                ClusterCA(authority.certificate, SecretBytes(authority.key)), name, time.time(), other_ca=trusted
             )
             sender = ForwardSender(credentials)
             try:

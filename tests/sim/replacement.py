@@ -53,7 +53,10 @@ class Replacement:
                 return
             if node.name in members.voters:
                 require_replaceable(
-                    leader.configuration.list_peers(), node.name, absent_seconds=0.4, present_seconds=0.2
+                    leader.configuration.list_peers(),
+                    node.name,
+                    absent_after_seconds=0.4,
+                    responsive_within_seconds=0.2,
                 )
             leader.change_members(members.without(node.name), self._world.changed)
         except (ProposalRejected, MembershipChangeRejected, JoinRejected):

@@ -184,7 +184,7 @@ class SimNode:
             self.disk,
             self.disk,
             (self.machine.applied_index, self.machine.applied_term),
-            mark=self.disk.mark,
+            watermark_storage=self.disk.mark,
             trailing_entries=self.world.plan.trailing,
         )
         self.clear_recovered_entries(journal)

@@ -91,7 +91,7 @@ def is_archived(key: bytes) -> bool:
 
 
 def encode_meta(
-    facts: ArchiveOrigin, members: Members, position: tuple[int, int], size: int, counts: Mapping[str, RecordCount]
+    origin: ArchiveOrigin, members: Members, position: tuple[int, int], size: int, counts: Mapping[str, RecordCount]
 ) -> bytes:
     """Encode `meta.json`. `position` is (index, term), and `size` is the size of the state."""
     index, term = position
@@ -102,19 +102,19 @@ def encode_meta(
     ]
     meta = {
         "version": members.format,
-        "id": f"{term}-{index}-{facts.created_seconds}",
-        "product": facts.product,
-        "created": facts.created,
+        "id": f"{term}-{index}-{origin.created_seconds}",
+        "product": origin.product,
+        "created": origin.created,
         "index": index,
         "term": term,
         "size": size,
         "records": sum(count.records for count in counts.values()),
         "keys": {name: {"records": count.records, "bytes": count.size} for name, count in sorted(counts.items())},
-        "cluster_id": facts.cluster_id,
-        "cluster_name": facts.cluster_name,
+        "cluster_id": origin.cluster_id,
+        "cluster_name": origin.cluster_name,
         "configuration": {"servers": servers},
-        "seal": dict(facts.seal),
-        "keyring": {"term": facts.key_term},
+        "seal": dict(origin.seal),
+        "keyring": {"term": origin.key_term},
     }
     return json.dumps(meta, indent=2).encode() + b"\n"
 

@@ -20,8 +20,8 @@ StateConsumer = Callable[[bytes], None]
 class ArchiveReader:
     """A streaming archive reader. It passes the state on as it arrives; do not use that before `finish` returns."""
 
-    def __init__(self, take_state: StateConsumer, state_bytes_max: int) -> None:
-        self._take_state = take_state
+    def __init__(self, consume_state: StateConsumer, state_bytes_max: int) -> None:
+        self._consume_state = consume_state
         self._inflate = zlib.decompressobj(_GZIP)
         self._tar = TarReader(
             {
@@ -46,24 +46,24 @@ class ArchiveReader:
         is_filled = True  # the decompressor may hold more output than one step returns
         while data or is_filled:
             try:
-                plain = self._inflate.decompress(data, _INFLATED_BYTES)
+                decompressed = self._inflate.decompress(data, _INFLATED_BYTES)
             except zlib.error as error:
                 raise ArchiveInvalid("the file is corrupt or not a snapshot: it cannot be decompressed") from error
             data = self._inflate.unconsumed_tail
             if self._inflate.unused_data:
                 raise ArchiveInvalid("unexpected data after the end of the snapshot")
-            self._process_decompressed(plain)
-            is_filled = len(plain) == _INFLATED_BYTES
+            self._process_decompressed(decompressed)
+            is_filled = len(decompressed) == _INFLATED_BYTES
 
-    def _process_decompressed(self, plain: bytes) -> None:
-        for name, chunk in self._tar.feed(plain):
+    def _process_decompressed(self, decompressed: bytes) -> None:
+        for name, chunk in self._tar.feed(decompressed):
             digest = self._digests.get(name)
             if digest is not None:
                 digest.update(chunk)
             if name == layout.STATE_FILE:
                 self._state_bytes += len(chunk)
                 if chunk:
-                    self._take_state(chunk)
+                    self._consume_state(chunk)
             else:
                 self._files[name] += chunk
 

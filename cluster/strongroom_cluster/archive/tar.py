@@ -19,14 +19,14 @@ _TAIL_BYTES_MAX: Final = 1 << 20
 _REGULAR: Final = (b"0", b"\x00")
 _NAME: Final = slice(0, 100)
 _SIZE: Final = slice(124, 136)
-_SUM: Final = slice(148, 156)
+_CHECKSUM: Final = slice(148, 156)
 _TYPE: Final = slice(156, 157)
 _LINK: Final = slice(157, 257)
 _MAGIC: Final = slice(257, 262)
 _PREFIX: Final = slice(345, 500)
 _BASE_256: Final = 0x80
 _DIGITS: Final = re.compile(rb"[0-7]+")
-_DAMAGED: Final = "the file is corrupt or not a snapshot: its tar structure is invalid"
+_CORRUPT_MESSAGE: Final = "the file is corrupt or not a snapshot: its tar structure is invalid"
 
 
 class ArchiveInvalid(ClusterError):
@@ -72,7 +72,7 @@ class TarReader:
             elif self._padding:
                 skipped = bytes(buffer[: self._padding])
                 if any(skipped):
-                    raise ArchiveInvalid(_DAMAGED)
+                    raise ArchiveInvalid(_CORRUPT_MESSAGE)
                 del buffer[: len(skipped)]
                 self._padding -= len(skipped)
             elif len(buffer) < BLOCK_BYTES:
@@ -80,14 +80,14 @@ class TarReader:
             else:
                 block = bytes(buffer[:BLOCK_BYTES])
                 del buffer[:BLOCK_BYTES]
-                self._begin(block)
+                self._start_file(block)
 
     @property
     def is_complete(self) -> bool:
         """Return whether all required files and the end marker have been read."""
         return self.has_ended and not self._limits
 
-    def _begin(self, block: bytes) -> None:
+    def _start_file(self, block: bytes) -> None:
         if not any(block):
             self.has_ended = True
             return
@@ -108,9 +108,9 @@ class TarReader:
 
 def _read_header(block: bytes) -> tuple[str, int]:
     """Return the name and size of a regular file. Raises ArchiveInvalid for any other entry."""
-    counted = sum(block[: _SUM.start]) + sum(block[_SUM.stop :]) + 8 * ord(" ")
-    if _parse_octal(block[_SUM]) != counted:
-        raise ArchiveInvalid(_DAMAGED)
+    checksum = sum(block[: _CHECKSUM.start]) + sum(block[_CHECKSUM.stop :]) + 8 * ord(" ")
+    if _parse_octal(block[_CHECKSUM]) != checksum:
+        raise ArchiveInvalid(_CORRUPT_MESSAGE)
     name, _, rest = block[_NAME].partition(b"\x00")
     is_plain = block[_MAGIC] == b"ustar" and block[_TYPE] in _REGULAR
     if not is_plain or any(rest) or any(block[_LINK]) or any(block[_PREFIX]) or not name.isascii():
@@ -123,5 +123,5 @@ def _read_header(block: bytes) -> tuple[str, int]:
 def _parse_octal(field: bytes) -> int:
     digits = field.strip(b" \x00")
     if not _DIGITS.fullmatch(digits):
-        raise ArchiveInvalid(_DAMAGED)
+        raise ArchiveInvalid(_CORRUPT_MESSAGE)
     return int(digits, 8)

@@ -48,15 +48,16 @@ class RestoreContext:
     """What a restore needs to know about the current cluster.
 
     `index` is a log index at which nothing changed. Restored records are clamped to it, because later writes get the
-    higher indexes, and caches and clients identify record versions by index. Records under the `own` prefixes belong to
-    this cluster and are not taken from the archive. `carried` maps paths to plaintext values that override the
-    archive's, if the archive uses the current keys. `format` is the latest format that all members can read.
+    higher indexes, and caches and clients identify record versions by index. Records under the `local_prefixes`
+    prefixes belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext values that
+    replace the archive's, if the archive uses the current keys. `format` is the latest format that all members can
+    read.
     """
 
     root_key: bytes = field(repr=False)
     index: int
-    own: tuple[bytes, ...] = ()
-    carried: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    local_prefixes: tuple[bytes, ...] = ()
+    overrides: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     format: int = LATEST_FORMAT
 
 
@@ -72,26 +73,26 @@ def unpack_archive(
     file: Path,
     draft: StageDraft,
     context: RestoreContext,
-    judge: Callable[[Get], None],
+    validate: Callable[[Get], None],
     *,
     is_forced: bool,
     is_stopping: Callable[[], bool] = bool,
 ) -> UnpackedArchive:
     """Stage the contents of an archive and finish the draft. Runs on a worker thread.
 
-    `judge` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
+    `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
     other keys. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
     stopping.
     """
-    require_space(draft.folder, file.stat().st_size)
+    require_space(draft.directory, file.stat().st_size)
 
     def require_running(_read_bytes: int) -> None:
         if is_stopping():
             raise StagingRejected("the node stops")
 
     limit = max(draft.free_bytes() - SPARE_BYTES, 0)
-    with file.open("rb") as opened:
-        contents = read_archive_records(opened, partial(_stage_records, draft, context), limit, require_running)
+    with file.open("rb") as stream:
+        contents = read_archive_records(stream, partial(_stage_records, draft, context), limit, require_running)
     if contents.format > context.format:
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
@@ -99,9 +100,9 @@ def unpack_archive(
         raise ArchiveKeysMismatch("the snapshot was created with different keys")
     if not is_forced and not layout.is_authenticated_by(context.root_key, contents.sums, contents.sealed):
         raise ArchiveInvalid("the snapshot was modified without its keys: the MAC of its checksums is invalid")
-    judge(draft.store.get)
+    validate(draft.store.get)
     if keyring is not None:
-        _add_carried_records(draft, keyring, context)
+        _add_overrides(draft, keyring, context)
     draft.finish()
     return UnpackedArchive(contents, keyring is not None)
 
@@ -123,12 +124,12 @@ def read_archive_records(
     """
     parser = SnapshotParser()
 
-    def take_state(data: bytes) -> None:
+    def consume_state(data: bytes) -> None:
         if records := parser.feed(data):
             _validate_records(records, parser.index)
             append(records)
 
-    reader, read_bytes = ArchiveReader(take_state, state_bytes_max), 0
+    reader, read_bytes = ArchiveReader(consume_state, state_bytes_max), 0
     try:
         while data := archive.read(_CHUNK_BYTES):
             reader.feed(data)
@@ -159,7 +160,7 @@ def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tup
     """Stage the records that do not belong to the current cluster, with their indexes clamped."""
     staged = []
     for key, record in records:
-        if key.startswith(context.own):
+        if key.startswith(context.local_prefixes):
             continue
         is_newer = not key.startswith(RESERVED) and INDEX.unpack_from(record)[0] > context.index
         staged.append((key, INDEX.pack(context.index) + record[FLAGS_OFFSET:] if is_newer else record))
@@ -180,12 +181,12 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
 
 
-def _add_carried_records(draft: StageDraft, keyring: Keyring, context: RestoreContext) -> None:
-    """Add the carried records to the draft, encrypted with the archive's active key."""
+def _add_overrides(draft: StageDraft, keyring: Keyring, context: RestoreContext) -> None:
+    """Add the overriding records to the draft, encrypted with the archive's active key."""
     active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)
     start = INDEX.pack(context.index) + bytes([FLAGS_BARRIER])
     draft.put(
         (path.encode(), start + seal_frame(cipher, active.term, path.encode(), value))
-        for path, value in context.carried.items()
+        for path, value in context.overrides.items()
     )

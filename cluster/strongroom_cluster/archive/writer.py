@@ -16,17 +16,17 @@ from strongroom_storage.entry import RESERVED
 # 100-byte records 50 % at 100 MB/s. States with larger records are therefore stored uncompressed.
 _MEAN_BYTES_COMPRESSED: Final = 400
 _RAW: Final = -15
-_HEAD: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
-_TAIL: Final = Struct("<II")
+_GZIP_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
+_GZIP_TRAILER: Final = Struct("<II")
 _CHUNK_BYTES: Final = 64 << 10
 
 # Bytes measured between keepalives: half a second on a slow disk, far below any client's timeout.
-_MEASURED_BYTES: Final = 32 << 20
+_KEEPALIVE_INTERVAL_BYTES: Final = 32 << 20
 # An empty stored block, which a deflate stream may contain at any byte boundary (RFC 1951, section 3.2.4).
-_NOTHING: Final = b"\x00\x00\x00\xff\xff"
+_EMPTY_BLOCK: Final = b"\x00\x00\x00\xff\xff"
 
 _PREFIXES_MAX: Final = 64
-_FIRST: Final = b"\x01"  # keys from here on are not reserved
+_FIRST_DATA_KEY: Final = b"\x01"  # keys from here on are not reserved
 
 
 class ArchiveWriter:
@@ -40,24 +40,24 @@ class ArchiveWriter:
         read_view: ReadView,
         position: tuple[int, int],
         members: Members,
-        facts: ArchiveOrigin,
+        origin: ArchiveOrigin,
         seal: SumsSealer,
     ) -> None:
         self._read_view = read_view
         self._position = position
         self._members = members
-        self._facts = facts
+        self._origin = origin
         self._seal = seal
         self._counts: dict[str, RecordCount] = {}
-        self._meter = StreamSizeCounter()
+        self._size_counter = StreamSizeCounter()
         self.state_bytes = 0
 
     def iter_chunks(self) -> Iterator[bytes]:
         """Yield the gzipped tar in chunks. Raises StoreCorrupt if the view of the store is closed early."""
-        yield _HEAD
+        yield _GZIP_HEADER
         for _ in self._measure_state():
-            yield _NOTHING
-        self.state_bytes = self._meter.total()
+            yield _EMPTY_BLOCK
+        self.state_bytes = self._size_counter.total()
         packer = zlib.compressobj(self._choose_compression_level(), zlib.DEFLATED, _RAW)
         ready = bytearray()
         crc = size = 0
@@ -67,7 +67,7 @@ class ArchiveWriter:
             if len(ready) >= _CHUNK_BYTES:
                 yield bytes(ready)
                 ready.clear()
-        yield bytes(ready) + packer.flush() + _TAIL.pack(crc, size & 0xFFFFFFFF)
+        yield bytes(ready) + packer.flush() + _GZIP_TRAILER.pack(crc, size & 0xFFFFFFFF)
 
     def _choose_compression_level(self) -> int:
         records = sum(count.records for count in self._counts.values())
@@ -75,9 +75,9 @@ class ArchiveWriter:
 
     def _measure_state(self) -> Iterator[None]:
         """Count all records and their sizes, yielding periodically."""
-        meter = self._meter
-        add = meter.add
-        reported = records = size = 0
+        size_counter = self._size_counter
+        add = size_counter.add
+        reported_bytes = records = size = 0
         prefix = RESERVED
         for key, record in self._iter_records():
             add(key, record)
@@ -86,8 +86,8 @@ class ArchiveWriter:
                 prefix, records, size = key.partition(b"/")[0], 0, 0
             records += 1
             size += len(key) + len(record)
-            if meter.size - reported > _MEASURED_BYTES:
-                reported = meter.size
+            if size_counter.size - reported_bytes > _KEEPALIVE_INTERVAL_BYTES:
+                reported_bytes = size_counter.size
                 yield
         self._add_prefix_totals(prefix, records, size)
 
@@ -102,15 +102,15 @@ class ArchiveWriter:
         counts[name] = RecordCount(count.records + records, count.size + size)
 
     def _iter_records(self) -> Iterator[tuple[bytes, bytes]]:
-        return (item for item in self._read_view.items() if item[0] >= _FIRST or layout.is_archived(item[0]))
+        return (item for item in self._read_view.items() if item[0] >= _FIRST_DATA_KEY or layout.is_archived(item[0]))
 
     def _iter_tar_chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""
-        facts = self._facts
-        meta = layout.encode_meta(facts, self._members, self._position, self.state_bytes, self._counts)
+        origin = self._origin
+        meta = layout.encode_meta(origin, self._members, self._position, self.state_bytes, self._counts)
         yield from self._encode_file(layout.META_FILE, meta)
         digest = hashlib.sha256()
-        yield tar.build_header(layout.STATE_FILE, self.state_bytes, facts.created_seconds)
+        yield tar.build_header(layout.STATE_FILE, self.state_bytes, origin.created_seconds)
         for part in stream_snapshot(self._iter_records(), *self._position):
             digest.update(part)
             yield part
@@ -124,7 +124,7 @@ class ArchiveWriter:
 
     def _encode_file(self, name: str, content: bytes) -> Iterator[bytes]:
         yield (
-            tar.build_header(name, len(content), self._facts.created_seconds)
+            tar.build_header(name, len(content), self._origin.created_seconds)
             + content
             + tar.build_padding(len(content))
         )

@@ -23,7 +23,7 @@ _APPLIED_SECONDS_MAX: Final = 5.0
 
 class _Proposal(NamedTuple):
     entry: bytes
-    acknowledged: asyncio.Future[int]
+    future: asyncio.Future[int]
     state: StoredSnapshot | None = None  # a snapshot that replaces the entire state
 
 
@@ -46,9 +46,9 @@ class AppendQueue:
         self._applied = applied
         self._until_applied = until_applied
         self._reload = reload
-        self._waiting: list[_Proposal] = []
+        self._queued: list[_Proposal] = []
         self._in_flight: list[_Proposal] = []
-        self._woken = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._is_stopping = False
         self._renewed_at = 0.0  # when the last append or renewal was sent
         self.seconds = ObservationRing()
@@ -61,17 +61,17 @@ class AppendQueue:
 
     def add(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command. The future resolves to its index once it is committed and applied on this node."""
-        acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Proposal(COMMAND_PREFIX + command, acknowledged))
-        self._woken.set()
-        return acknowledged
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._queued.append(_Proposal(COMMAND_PREFIX + command, future))
+        self._wakeup.set()
+        return future
 
     def restore(self, state: StoredSnapshot) -> asyncio.Future[int]:
         """Queue the restore of a stored snapshot. The future resolves to its index once this node has loaded it."""
-        acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Proposal(b"", acknowledged, state))
-        self._woken.set()
-        return acknowledged
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._queued.append(_Proposal(b"", future, state))
+        self._wakeup.set()
+        return future
 
     def clear_stop(self) -> None:
         """Clear an earlier `stop`. A later `stop` takes effect even if `run` has not started yet."""
@@ -80,7 +80,7 @@ class AppendQueue:
     def stop(self) -> None:
         """Make `run` return after it has appended the waiting proposals."""
         self._is_stopping = True
-        self._woken.set()
+        self._wakeup.set()
 
     async def run(self) -> None:
         """Append until leadership is lost or `stop` is called, then reject any proposals still queued.
@@ -89,24 +89,24 @@ class AppendQueue:
         """
         self._renewed_at = time.monotonic()
         try:
-            while self._leader_lease.term and not (self._is_stopping and not self._waiting):
-                if self._waiting:
+            while self._leader_lease.term and not (self._is_stopping and not self._queued):
+                if self._queued:
                     await self._append_batch()
                 else:
                     await self._wait_for_proposal_or_renew_lease()
         finally:
-            flight, waiting = self._in_flight, self._waiting
-            self._in_flight, self._waiting = [], []
-            _fail_proposals(flight, ProposalTimedOut("this node failed while a command was in flight"))
-            _fail_proposals(waiting, ProposalRejected("this node is not active any more"))
+            in_flight, queued = self._in_flight, self._queued
+            self._in_flight, self._queued = [], []
+            _fail_proposals(in_flight, ProposalTimedOut("this node failed while a command was in flight"))
+            _fail_proposals(queued, ProposalRejected("this node is not active any more"))
 
     async def _wait_for_proposal_or_renew_lease(self) -> None:
         """Wait for a proposal, and renew the lease if none arrives in time.
 
         The interval starts when a statement is sent: if a stall delayed its response, the lease may have expired.
         """
-        await sleep_unless_woken(self._woken, max(0.0, self._renewed_at + RENEW_INTERVAL_SECONDS - time.monotonic()))
-        if not self._waiting and not self._is_stopping:
+        await sleep_unless_woken(self._wakeup, max(0.0, self._renewed_at + RENEW_INTERVAL_SECONDS - time.monotonic()))
+        if not self._queued and not self._is_stopping:
             self._renewed_at = time.monotonic()
             await self._leader_lease.renew()
 
@@ -121,8 +121,8 @@ class AppendQueue:
         try:
             term = await self._append_with_retries(first, [proposal.entry for proposal in batch])
         except DatabaseRejected as error:
-            waiting, self._waiting = self._waiting, []  # they may depend on the rejected ones
-            _fail_proposals(batch + waiting, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
+            queued, self._queued = self._queued, []  # they may depend on the rejected ones
+            _fail_proposals(batch + queued, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
         except ProposalTimedOut as error:
             _fail_proposals(batch, error)
         else:
@@ -147,10 +147,10 @@ class AppendQueue:
             f" {sum(map(len, entries))} bytes; nothing was written"
         )
 
-    async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, at: int) -> None:
-        """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""
+    async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, index: int) -> None:
+        """Commit a snapshot in place of entry `index`. Other nodes find that entry missing and load the snapshot."""
         try:
-            is_restored = await self._leader_lease.restore(at, state.id, state.parts)
+            is_restored = await self._leader_lease.restore(index, state.id, state.parts)
         except DatabaseRejected as error:
             _fail_proposals([proposal], ProposalRejected(f"the database rejected the restore: {error}"))
             return
@@ -160,32 +160,32 @@ class AppendQueue:
         if not is_restored:
             _fail_proposals([proposal], ProposalRejected("another node has become active"))
             return
-        loading = asyncio.ensure_future(self._reload())
-        while not (await asyncio.wait([loading], timeout=RENEW_INTERVAL_SECONDS))[0]:
+        load_task = asyncio.ensure_future(self._reload())
+        while not (await asyncio.wait([load_task], timeout=RENEW_INTERVAL_SECONDS))[0]:
             await self._leader_lease.renew()  # loading a large snapshot can outlast the lease
         try:
-            loading.result()
+            load_task.result()
         except (DatabaseUnreachable, DatabaseRejected):
             await self._leader_lease.release()  # every follower loads the snapshot, including this node
         # The waiting proposals are based on the replaced state.
-        waiting, self._waiting = self._waiting, []
-        _fail_proposals(waiting, ProposalRejected("a snapshot was restored meanwhile"))
-        if await self._until_applied(at, _APPLIED_SECONDS_MAX):
-            proposal.acknowledged.set_result(at)
+        queued, self._queued = self._queued, []
+        _fail_proposals(queued, ProposalRejected("a snapshot was restored meanwhile"))
+        if await self._until_applied(index, _APPLIED_SECONDS_MAX):
+            proposal.future.set_result(index)
         else:
             _fail_proposals([proposal], ProposalTimedOut("the snapshot is restored, and not in place on this node yet"))
 
     def _dequeue_batch(self) -> list[_Proposal]:
         """Dequeue the proposals that fit in one append, and at least one. A snapshot is always dequeued alone."""
         count, size = 0, 0
-        for proposal in self._waiting:
+        for proposal in self._queued:
             size += len(proposal.entry)
             if count and (size > self._leader_lease.batch_bytes_max or proposal.state is not None):
                 break
             count += 1
             if proposal.state is not None:
                 break
-        batch, self._waiting = self._waiting[:count], self._waiting[count:]
+        batch, self._queued = self._queued[:count], self._queued[count:]
         return batch
 
     async def _acknowledge_batch(self, batch: list[_Proposal], first: int, term: int) -> None:
@@ -199,11 +199,11 @@ class AppendQueue:
                 batch, ProposalTimedOut("the command has happened, and this node could not apply it in time")
             )
         for index, proposal in enumerate(batch, first):
-            if not proposal.acknowledged.done():
-                proposal.acknowledged.set_result(index)
+            if not proposal.future.done():
+                proposal.future.set_result(index)
 
 
 def _fail_proposals(proposals: list[_Proposal], error: Exception) -> None:
     for proposal in proposals:
-        if not proposal.acknowledged.done():
-            proposal.acknowledged.set_exception(error)
+        if not proposal.future.done():
+            proposal.future.set_exception(error)

@@ -50,21 +50,21 @@ class LogCompactor:
         self._log_bytes_min = log_bytes_min
         self._trailing_entries = trailing_entries
         self._session: DatabaseSession | None = None
-        self._begins_at: int | None = None  # the copy's `applied_bytes` at the latest snapshot
-        self._woken = asyncio.Event()
+        self._snapshot_applied_bytes: int | None = None  # the copy's `applied_bytes` at the latest snapshot
+        self._wakeup = asyncio.Event()
         self._is_stopping = False
 
     @property
     def log_bytes(self) -> int:
         """Return the size of the entries since the latest snapshot, or 0 if unknown."""
-        return 0 if self._begins_at is None else self._copy.applied_bytes - self._begins_at
+        return 0 if self._snapshot_applied_bytes is None else self._copy.applied_bytes - self._snapshot_applied_bytes
 
     async def run(self) -> None:
         """Check periodically whether to compact, until `stop` is called or leadership is lost."""
         self._is_stopping = False
-        self._begins_at = None
+        self._snapshot_applied_bytes = None
         while not self._is_stopping and self._get_term():
-            pause = _POLL_INTERVAL_SECONDS
+            delay = _POLL_INTERVAL_SECONDS
             try:
                 await self._compact_if_due()
             except LocalCopyDiverged as error:
@@ -72,25 +72,25 @@ class LogCompactor:
                 return
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
                 _log.warning("log compaction failed", reason=str(error))
-                pause = _RETRY_SECONDS
-            await self._wait_unless_stopping(pause)
-        self._begins_at = None
+                delay = _RETRY_SECONDS
+            await self._wait_unless_stopping(delay)
+        self._snapshot_applied_bytes = None
         self._close_session()
 
     def stop(self) -> None:
         """Abort any compaction in progress. A partial snapshot is harmless."""
         self._is_stopping = True
-        self._woken.set()
+        self._wakeup.set()
         self._close_session()
 
     async def _compact_if_due(self) -> None:
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
         session = self._session
-        if self._begins_at is None:
+        if self._snapshot_applied_bytes is None:
             state, applied = await session.find_latest_snapshot(), self._copy.applied_bytes
-            size = await session.measure_log(0 if state is None else state.at)
-            self._begins_at = applied - size
+            size = await session.measure_log(0 if state is None else state.log_index)
+            self._snapshot_applied_bytes = applied - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return
         position, applied = self._copy.position, self._copy.applied_bytes
@@ -100,14 +100,14 @@ class LogCompactor:
         finally:
             read_view.close()
         await self._states.commit(session, snapshot)
-        self._begins_at = applied
+        self._snapshot_applied_bytes = applied
         keep_bytes = self.get_keep_bytes()
         entries = position.index if keep_bytes else self._trailing_entries
         await self._states.delete_obsolete(session, position.index, entries, max(keep_bytes, self._log_bytes_min))
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:
-            await sleep_unless_woken(self._woken, seconds)
+            await sleep_unless_woken(self._wakeup, seconds)
 
     def _close_session(self) -> None:
         if self._session is not None:

@@ -35,7 +35,7 @@ class LocalCopyDiverged(ClusterError):
 
 
 class DatabaseConnector:
-    """Opens sessions for the node `node_id`. `place` returns the position of its local copy in `folder`."""
+    """Opens sessions for the node `node_id`, and checks each against the position of the node's local copy."""
 
     def __init__(
         self, dialect: DatabaseDialect, get_position: Callable[[], CopyPosition], directory: Path, node_id: str
@@ -43,9 +43,9 @@ class DatabaseConnector:
         self.format = OLDEST_FORMAT
         """The latest format that all nodes can read, as last seen. It never decreases."""
         self.history = ""
-        self.audible = asyncio.Event()
+        self.unmuted = asyncio.Event()
         """Cleared during a silence drill: leader and follower wait for it before each query."""
-        self.audible.set()
+        self.unmuted.set()
         self._dialect = dialect
         self._get_position = get_position
         self._directory = directory
@@ -68,9 +68,9 @@ class DatabaseConnector:
         failures: list[ClusterError] = []
         start = self._first
         for number in range(count):
-            at = (start + number) % count
+            server_index = (start + number) % count
             try:
-                session = await self._dialect.connect(at, self._node_id)
+                session = await self._dialect.connect(server_index, self._node_id)
                 try:
                     if check is not None:
                         await check(session)
@@ -80,7 +80,7 @@ class DatabaseConnector:
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 failures.append(error)
             else:
-                self._first = at
+                self._first = server_index
                 return session
         self._first = (start + 1) % count
         kinds = (kind for kind in (DatabaseUnsupported, DatabaseRejected) if all(isinstance(e, kind) for e in failures))

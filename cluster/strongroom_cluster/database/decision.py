@@ -36,20 +36,20 @@ class StallNotice:
     received_at: float = 0.0
 
 
-def excuse_stall(seen: LeaderRow, notice: StallNotice, now: float) -> LeaderRow:
+def extend_lease_for_stall(leader_row: LeaderRow, notice: StallNotice, now: float) -> LeaderRow:
     """Return the leader row, with a renewed lease if its holder has just reported a stall."""
-    is_from_holder = (notice.sender, notice.term) == (seen.holder, seen.term)
+    is_from_holder = (notice.sender, notice.term) == (leader_row.holder, leader_row.term)
     is_fresh = now - notice.received_at <= NOTICE_TTL_SECONDS
-    return replace(seen, silence_seconds=0.0) if is_from_holder and is_fresh else seen
+    return replace(leader_row, silence_seconds=0.0) if is_from_holder and is_fresh else leader_row
 
 
-def is_leadership_free(seen: LeaderRow, missing_seconds: float) -> bool:
+def is_leadership_free(leader_row: LeaderRow, missing_seconds: float) -> bool:
     """Return whether a node may take over. `missing_seconds` is how long the holder's session has been gone.
 
     A leader that only lost its connection reconnects within `RECONNECT_GRACE_SECONDS`, which avoids a failover.
     """
-    is_silent = abs(seen.silence_seconds) > LEASE_SECONDS
-    return not seen.holder or is_silent or missing_seconds >= RECONNECT_GRACE_SECONDS
+    is_lease_expired = abs(leader_row.silence_seconds) > LEASE_SECONDS
+    return not leader_row.holder or is_lease_expired or missing_seconds >= RECONNECT_GRACE_SECONDS
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,16 +36,16 @@ class DatabaseFollower:
         self._applied = applied
         self._load = load
         self._session: DatabaseSession | None = None
-        self._fits = True  # the log continues the copy
+        self._is_log_continuous = True  # the log continues the copy
         self._readers: list[asyncio.Future[int | None]] = []
         self._fetch_requested = asyncio.Event()
 
     def request_read_index(self) -> "asyncio.Future[int | None]":
         """Request a read index. The future resolves once this node has applied it, or to None if it is unavailable."""
-        answered: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
-        self._readers.append(answered)
+        future: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
+        self._readers.append(future)
         self._fetch_requested.set()
-        return answered
+        return future
 
     def wake(self) -> None:
         """Trigger a poll immediately."""
@@ -58,15 +58,15 @@ class DatabaseFollower:
         readers, self._readers = self._readers, []
         return readers
 
-    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
-        """Read the leader row. With `proves`, also verify that the server is still the primary.
+    async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
+        """Read the leader row. With `verify_primary`, also verify that the server is still the primary.
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         session = await self._open()
-        seen = await session.read_leader_row(proves=proves)
-        self._database.record_format(seen.format)
-        return seen
+        leader_row = await session.read_leader_row(verify_primary=verify_primary)
+        self._database.record_format(leader_row.format)
+        return leader_row
 
     async def apply_new_entries(self) -> LeaderRow:
         """Apply all entries committed before the call.
@@ -76,27 +76,27 @@ class DatabaseFollower:
         end = 0
         while True:
             session = await self._open()
-            seen, entries = await session.fetch_entries(self._copy.machine.applied_index)
-            self._database.record_format(seen.format)
-            end = end or seen.last_index
+            leader_row, entries = await session.fetch_entries(self._copy.machine.applied_index)
+            self._database.record_format(leader_row.format)
+            end = end or leader_row.last_index
             before = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
-            for entry in entries if self._fits else ():
-                if entry.at != self._copy.machine.applied_index + 1:
+            for entry in entries if self._is_log_continuous else ():
+                if entry.log_index != self._copy.machine.applied_index + 1:
                     break
                 self._copy.apply(*entry)
             if self._copy.machine.applied_index == before < end:
                 await self._load(session)  # the next entry was compacted, or continuity cannot be verified
-                self._fits = True
+                self._is_log_continuous = True
             if self._copy.machine.applied_index > before:
                 self._applied()
             if self._copy.machine.applied_index >= end:  # the leader may outpace this node forever
-                return seen
+                return leader_row
 
     async def _open(self) -> DatabaseSession:
-        await self._database.audible.wait()
+        await self._database.unmuted.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
-            self._fits = self._database.knows_position
+            self._is_log_continuous = self._database.knows_position
             self._copy.record_history(self._database.history)
         return self._session
 

@@ -36,7 +36,7 @@ async def _read_entries(session: DatabaseSession, first: int, last: int, bytes_m
     entries: list[CommittedEntry] = []
     while bytes_max >= 0 and (start := first + len(entries)) <= last:
         _, rows = await session.fetch_entries(start - 1)
-        batch = [decode_typed_entry(*row) for at, row in enumerate(rows, start) if row.at == at <= last]
+        batch = [decode_typed_entry(*row) for index, row in enumerate(rows, start) if row.log_index == index <= last]
         if not batch:
             break
         entries += batch
@@ -44,4 +44,4 @@ async def _read_entries(session: DatabaseSession, first: int, last: int, bytes_m
     if entries:
         return entries
     snapshot = await session.find_latest_snapshot()  # a restored snapshot takes the place of an entry
-    return [CommittedEntry(first, snapshot.term, None)] if snapshot is not None and snapshot.at == first else []
+    return [CommittedEntry(first, snapshot.term, None)] if snapshot is not None and snapshot.log_index == first else []

@@ -50,10 +50,10 @@ class LeaderLease:
         """Return whether the term's session is open."""
         return self._session is not None and self._session.is_open
 
-    async def acquire(self, seen: LeaderRow) -> bool:
-        """Start a term if the leader row is unchanged since `seen`. Raises DatabaseUnreachable or DatabaseRejected."""
+    async def acquire(self, leader_row: LeaderRow) -> bool:
+        """Start a term unless the leader row has changed. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._open()
-        self.term = self.since = await session.take_leadership(seen.term, self._address)
+        self.term = self.since = await session.take_leadership(leader_row.term, self._address)
         return bool(self.term)
 
     async def append(self, first: int, entries: Sequence[bytes]) -> int:
@@ -81,15 +81,15 @@ class LeaderLease:
             return 0
         return term
 
-    async def restore(self, at: int, state: int, parts: int) -> bool:
-        """Commit a stored snapshot as entry `at`. Return False if another node leads.
+    async def restore(self, index: int, state: int, parts: int) -> bool:
+        """Commit a stored snapshot as entry `index`. Return False if another node leads.
 
         Raises DatabaseRejected if the snapshot was not committed, or ProposalTimedOut if that is unknown.
         """
         try:
             session = await self._open()
             term = self.term
-            return await session.commit_snapshot(term, StoredSnapshot(state, at, term, parts))
+            return await session.commit_snapshot(term, StoredSnapshot(state, index, term, parts))
         except DatabaseUnreachable as error:
             self._lose_leadership("the outcome of the restore is unknown")
             raise ProposalTimedOut("the database did not confirm whether it stored the snapshot") from error
@@ -122,7 +122,7 @@ class LeaderLease:
 
     async def _open(self) -> DatabaseSession:
         """Return the current term's session, reconnecting if needed. Raises ProposalTimedOut if that fails."""
-        await self._database.audible.wait()
+        await self._database.unmuted.wait()
         session = self._session
         if session is not None and session.is_open:
             return session

@@ -11,7 +11,13 @@ import structlog
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.compaction import LogCompactor
 from strongroom_cluster.database.connector import RETRY_SECONDS, DatabaseConnector
-from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, StallNotice, excuse_stall, is_leadership_free
+from strongroom_cluster.database.decision import (
+    LEASE_SECONDS,
+    LeaderRow,
+    StallNotice,
+    extend_lease_for_stall,
+    is_leadership_free,
+)
 from strongroom_cluster.database.follower import DatabaseFollower, resolve_readers
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
@@ -56,7 +62,7 @@ class DatabaseLog(NotifyingLog):
         node_id: str,
         on_failure: Callable[[BaseException], None],
         load: Callable[[DatabaseSession | None], Awaitable[None]],
-        cleaning: LogCompactor,
+        compactor: LogCompactor,
     ) -> None:
         super().__init__()
         self.is_blocked_by_full_disk = False
@@ -71,24 +77,24 @@ class DatabaseLog(NotifyingLog):
         self.peer_addresses: Collection[str] = ()
         """The addresses of all nodes that could take over, as last set by that layer. They get stall notices."""
         self._campaign_conditions: list[Callable[[], bool]] = []
-        self.reads_refused = 0
+        self.reads_rejected = 0
         """The number of reads rejected because the database did not respond."""
         self._database = database
         self._copy = copy
         self._leader_lease = leader_lease
         self._node_id = node_id
         self._on_failure = on_failure
-        self._cleaning = cleaning
+        self._compactor = compactor
         self._follower = DatabaseFollower(database, copy, self._on_applied, load)
         self._appends = AppendQueue(leader_lease, copy, self._on_applied, self.wait_until_applied, partial(load, None))
         self._may_lead = False
         self._yields_until = 0.0
-        self._missed = (0, 0.0)  # the term whose session is missing, and since when
+        self._missing_leader = (0, 0.0)  # the term whose session is missing, and since when
         self._notice = StallNotice()
         self._holder = ""  # of the leader row, even if its lease has expired
         self._outage_reasons: set[str] = set()  # already logged for the current outage
-        self._running: asyncio.Task[None] | None = None
-        self._leading: asyncio.Task[None] | None = None
+        self._follower_task: asyncio.Task[None] | None = None
+        self._leader_task: asyncio.Task[None] | None = None
         self._is_closing = False
 
     # The OrderedLog interface
@@ -121,7 +127,7 @@ class DatabaseLog(NotifyingLog):
     @property
     def log_bytes(self) -> int:
         """Return the size of the log entries that no snapshot covers, or 0 on a standby."""
-        return self._cleaning.log_bytes
+        return self._compactor.log_bytes
 
     @property
     def applied_index(self) -> int:
@@ -142,9 +148,9 @@ class DatabaseLog(NotifyingLog):
         """Append a command; see `OrderedLog`."""
         if self.is_active:
             return self._appends.add(command)
-        refused: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        refused.set_exception(ProposalRejected("this node is not active"))
-        return refused
+        rejection: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        rejection.set_exception(ProposalRejected("this node is not active"))
+        return rejection
 
     async def restore(self, state: StoredSnapshot) -> int:
         """Replace the state on every node with a stored snapshot, and return the index at which it takes effect.
@@ -168,28 +174,28 @@ class DatabaseLog(NotifyingLog):
 
         Raises ProposalRejected if the database does not respond.
         """
-        if self._running is None or self._running.done():
+        if self._follower_task is None or self._follower_task.done():
             raise ProposalRejected("the log is not running")
         index = await self._follower.request_read_index()
         if index is None:
-            self.reads_refused += 1
+            self.reads_rejected += 1
             raise ProposalRejected("this node cannot obtain a read index: the database is unreachable")
         return index
 
     def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":
         """Start proving that only this node has been active since the start of `term`."""
-        proved: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
+        result: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
         def on_confirmed(confirmation: "asyncio.Future[int | None]") -> None:
             # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
             # reads.
-            resolve_readers([proved], confirmation.result() if self.active_term == term else None)
+            resolve_readers([result], confirmation.result() if self.active_term == term else None)
 
-        if self.active_term == term and self._running is not None and not self._running.done():
+        if self.active_term == term and self._follower_task is not None and not self._follower_task.done():
             self._follower.request_read_index().add_done_callback(on_confirmed)
         else:
-            proved.set_result(None)
-        return proved
+            result.set_result(None)
+        return result
 
     # The StallParticipant interface
 
@@ -210,13 +216,13 @@ class DatabaseLog(NotifyingLog):
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
-        if self._running is None:
+        if self._follower_task is None:
             self._record_leader_row(await self._follower.apply_new_entries())
-            self._running = asyncio.get_running_loop().create_task(self._run(), name="database log")
+            self._follower_task = asyncio.get_running_loop().create_task(self._run(), name="database log")
 
-    def add_campaign_condition(self, is_met: Callable[[], bool]) -> None:
+    def add_campaign_condition(self, condition: Callable[[], bool]) -> None:
         """Compete for leadership only while a condition holds. It does not affect a leadership that is already held."""
-        self._campaign_conditions.append(is_met)
+        self._campaign_conditions.append(condition)
 
     def start_campaigning(self) -> None:
         """Start competing for leadership."""
@@ -230,7 +236,7 @@ class DatabaseLog(NotifyingLog):
 
     async def transfer_leadership(self) -> bool:
         """Step down and return whether another node took over. If none does, this node soon leads again."""
-        if self._leading is None:
+        if self._leader_task is None:
             return self.leader is not None
         loop = asyncio.get_running_loop()
         self._yields_until = loop.time() + STEP_DOWN_WAIT_SECONDS
@@ -244,15 +250,15 @@ class DatabaseLog(NotifyingLog):
         await self.stop_campaigning()
         self._is_closing = True
         self._follower.wake()
-        if self._running is not None:
-            await asyncio.wait([self._running])
+        if self._follower_task is not None:
+            await asyncio.wait([self._follower_task])
         self._follower.close()
         await self._leader_lease.release()
 
     async def _step_down(self) -> None:
-        if self._leading is not None:
+        if self._leader_task is not None:
             self._appends.stop()
-            await asyncio.wait([self._leading])
+            await asyncio.wait([self._leader_task])
 
     # Following
 
@@ -298,38 +304,40 @@ class DatabaseLog(NotifyingLog):
         if self._leader_lease.since:
             resolve_readers(readers, await self._prove_leadership())
             return
-        seen = None if readers else await self._follower.read_leader_row(proves=False)
-        if seen is None or seen.last_index > self.applied_index:
-            seen = await self._follower.apply_new_entries()
+        leader_row = None if readers else await self._follower.read_leader_row(verify_primary=False)
+        if leader_row is None or leader_row.last_index > self.applied_index:
+            leader_row = await self._follower.apply_new_entries()
         resolve_readers(readers, self.applied_index)
-        seen = excuse_stall(seen, self._notice, time.monotonic())
-        self._record_leader_row(seen)
-        if is_leadership_free(seen, self._measure_leader_absence(seen)) and self._may_campaign():
-            await self._take_leadership(seen)
+        leader_row = extend_lease_for_stall(leader_row, self._notice, time.monotonic())
+        self._record_leader_row(leader_row)
+        if is_leadership_free(leader_row, self._measure_leader_absence(leader_row)) and self._may_campaign():
+            await self._take_leadership(leader_row)
 
-    def _measure_leader_absence(self, seen: LeaderRow) -> float:
+    def _measure_leader_absence(self, leader_row: LeaderRow) -> float:
         """Return how long the current leader's session has been gone."""
         now = asyncio.get_running_loop().time()
-        if seen.is_connected or self._missed[0] != seen.term:
-            self._missed = (seen.term, now)
-        return now - self._missed[1]
+        if leader_row.is_connected or self._missing_leader[0] != leader_row.term:
+            self._missing_leader = (leader_row.term, now)
+        return now - self._missing_leader[1]
 
     def _may_campaign(self) -> bool:
-        is_ready = self._may_lead and self._leading is None and all(is_met() for is_met in self._campaign_conditions)
+        is_ready = (
+            self._may_lead and self._leader_task is None and all(condition() for condition in self._campaign_conditions)
+        )
         return is_ready and asyncio.get_running_loop().time() >= self._yields_until
 
     async def _prove_leadership(self) -> int | None:
         """Return the applied index if this node still leads and has applied everything that others can see."""
         since = self._leader_lease.since
-        seen = await self._follower.read_leader_row(proves=True)
-        if not since or self._leader_lease.since != since or not since <= seen.term <= self._leader_lease.term:
+        leader_row = await self._follower.read_leader_row(verify_primary=True)
+        if not since or self._leader_lease.since != since or not since <= leader_row.term <= self._leader_lease.term:
             return None
-        is_applied = await self.wait_until_applied(seen.last_index, _APPLIED_SECONDS_MAX)
+        is_applied = await self.wait_until_applied(leader_row.last_index, _APPLIED_SECONDS_MAX)
         return self.applied_index if is_applied and self._leader_lease.since == since else None
 
-    async def _take_leadership(self, seen: LeaderRow) -> None:
+    async def _take_leadership(self, observed_row: LeaderRow) -> None:
         """Start a term, unless another node wins the race."""
-        if not await self._leader_lease.acquire(seen):
+        if not await self._leader_lease.acquire(observed_row):
             return
         try:
             while (leader_row := await self._follower.apply_new_entries()).term != self._leader_lease.term:
@@ -349,9 +357,9 @@ class DatabaseLog(NotifyingLog):
             if not self._may_lead:
                 return
             self._appends.clear_stop()
-            self._leading = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database lead")
+            self._leader_task = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database lead")
         finally:
-            if self._leading is None:
+            if self._leader_task is None:
                 await self._leader_lease.release()
         _log.info("leadership acquired", node=self._node_id, term=term, index=index)
         self._notifier.set_state(LeadershipState.ACTIVE)
@@ -359,7 +367,7 @@ class DatabaseLog(NotifyingLog):
 
     async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
-        cleaning = asyncio.get_running_loop().create_task(self._cleaning.run(), name="database cleaning")
+        compaction_task = asyncio.get_running_loop().create_task(self._compactor.run(), name="database cleaning")
         try:
             await self._appends.run()
         except StoreFull as error:
@@ -368,17 +376,17 @@ class DatabaseLog(NotifyingLog):
             self._fail_log(error)
         self._notifier.set_state(LeadershipState.STANDBY)
         self._set_leader(None)
-        self._cleaning.stop()
+        self._compactor.stop()
         await self._leader_lease.release()
-        await asyncio.wait([cleaning])
-        self._leading = None
+        await asyncio.wait([compaction_task])
+        self._leader_task = None
 
-    def _record_leader_row(self, seen: LeaderRow) -> None:
-        self.leader_address = seen.address
-        self._holder = seen.holder
-        is_led = seen.is_connected and abs(seen.silence_seconds) <= LEASE_SECONDS
-        self.traceable_term = seen.term if is_led else 0
-        self._set_leader(seen.holder if is_led and seen.holder else None)
+    def _record_leader_row(self, leader_row: LeaderRow) -> None:
+        self.leader_address = leader_row.address
+        self._holder = leader_row.holder
+        has_leader = leader_row.is_connected and abs(leader_row.silence_seconds) <= LEASE_SECONDS
+        self.traceable_term = leader_row.term if has_leader else 0
+        self._set_leader(leader_row.holder if has_leader and leader_row.holder else None)
 
     def _set_leader(self, leader: str | None) -> None:
         self.leader = leader

@@ -48,9 +48,9 @@ class TablePrefixInvalid(ClusterError):
 
 
 class LogEntry(NamedTuple):
-    """A committed entry, with the index `at`."""
+    """A committed entry, with the index `log_index`."""
 
-    at: int
+    log_index: int
     term: int
     data: bytes
 
@@ -63,10 +63,10 @@ class EntryStatus(NamedTuple):
 
 
 class StoredSnapshot(NamedTuple):
-    """A snapshot in the database, as of the entry with index `at`."""
+    """A snapshot in the database, as of the entry with index `log_index`."""
 
     id: int
-    at: int
+    log_index: int
     term: int
     parts: int
 
@@ -111,8 +111,8 @@ class DatabaseSession(Protocol):
 
     # Following
 
-    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
-        """Read the leader row. With `proves`, also verify as far as possible that the server is still the primary."""
+    async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
+        """Read the leader row. With `verify_primary`, also check as far as possible that the server is the primary."""
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row with proof, and the next entries above index `after`. They are durable."""
@@ -157,7 +157,7 @@ class DatabaseSession(Protocol):
     async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
         """Commit a snapshot if all its parts exist, and return whether it was committed."""
 
-    async def find_surplus(self, size: int) -> int:
+    async def find_compactable_index(self, size: int) -> int:
         """Return the last index that is not among the latest `size` bytes of the log, or 0."""
 
     async def delete_entries(self, term: int, last: int) -> bool:
@@ -169,8 +169,8 @@ class DatabaseSession(Protocol):
     async def delete_old_snapshots(self, term: int) -> None:
         """Delete all snapshots except the latest, but not their parts. The fence is optional."""
 
-    async def delete_orphaned_parts(self, term: int, uploading: Collection[int]) -> bool:
-        """Delete one batch of parts whose snapshot is neither committed nor `uploading`. Return False if done."""
+    async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
+        """Delete one batch of parts whose snapshot is neither committed nor `active_uploads`. Return False if done."""
 
 
 class DatabaseDialect(Protocol):

@@ -24,26 +24,31 @@ class RestorableLog(Protocol):
 
 
 class DatabaseRestorer:
-    """Restores the states of archives. Their drafts are staged in `folder`."""
+    """Restores the states of archives. Their drafts are staged in `directory`."""
 
     def __init__(
-        self, folder: Path, backend: Backend, database: DatabaseConnector, states: DatabaseSnapshots, log: RestorableLog
+        self,
+        directory: Path,
+        backend: Backend,
+        database: DatabaseConnector,
+        states: DatabaseSnapshots,
+        log: RestorableLog,
     ) -> None:
-        self.folder = folder
+        self.directory = directory
         self._backend = backend
         self._database = database
         self._states = states
         self._log = log
-        self._is_over = False
+        self._is_aborted = False
 
     async def restore(self, draft: StageDraft) -> int:
         """Replace the entire state with a finished draft, and return the index at which it takes effect.
 
         Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
-        self._is_over = False
-        write_restore_metadata(draft.whole, self._backend, 0, 0)
-        store = LMDBBackend(draft.whole)
+        self._is_aborted = False
+        write_restore_metadata(draft.finished_directory, self._backend, 0, 0)
+        store = LMDBBackend(draft.finished_directory)
         try:
             read_view = store.open_read_view()
             session = await self._database.open()
@@ -57,7 +62,7 @@ class DatabaseRestorer:
         finally:
             store.close()
         try:
-            if self._is_over:
+            if self._is_aborted:
                 raise StagingRejected("the node stops")
             return await self._log.restore(state)
         finally:
@@ -65,4 +70,4 @@ class DatabaseRestorer:
 
     def abort(self, _reason: str) -> None:
         """Abort a restore in progress, unless it has already been proposed."""
-        self._is_over = True
+        self._is_aborted = True

@@ -33,18 +33,20 @@ class DatabaseSnapshots:
         self._database = database
         self._get_term = get_term
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
-        self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
+        self._active_uploads: set[int] = (
+            set()
+        )  # IDs of snapshots being written, whose parts `delete_obsolete` must keep
 
     async def upload(
-        self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], at: int, term: int
+        self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], index: int, term: int
     ) -> StoredSnapshot:
         """Upload the parts of a snapshot, which `commit` then commits. Raises DatabaseUnreachable or DatabaseRejected.
 
-        The parts are protected from `clean` until `end_upload`.
+        The parts are protected from `delete_obsolete` until `end_upload`.
         """
-        chunks = _split_into_parts(stream_snapshot(records, at, term))
-        state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
-        self._unfinished.add(state.id)
+        chunks = _split_into_parts(stream_snapshot(records, index, term))
+        state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, index, term, 0)
+        self._active_uploads.add(state.id)
         try:
             while (part := await self._run(next, chunks, None)) is not None:
                 await session.put_part(state.id, state.parts, part)
@@ -55,8 +57,8 @@ class DatabaseSnapshots:
         return state
 
     def end_upload(self, state: StoredSnapshot) -> None:
-        """Allow `clean` to delete a snapshot's parts unless the snapshot is committed."""
-        self._unfinished.discard(state.id)
+        """Allow `delete_obsolete` to delete a snapshot's parts unless the snapshot is committed."""
+        self._active_uploads.discard(state.id)
 
     async def commit(self, session: DatabaseSession, state: StoredSnapshot) -> None:
         """Commit a snapshot if all its parts exist and this node still leads.
@@ -68,83 +70,85 @@ class DatabaseSnapshots:
                 raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
             self.end_upload(state)
-        _log.info("snapshot written to the database", index=state.at, bytes_max=state.parts * PART_BYTES)
+        _log.info("snapshot written to the database", index=state.log_index, bytes_max=state.parts * PART_BYTES)
 
-    async def delete_obsolete(self, session: DatabaseSession, at: int, entries: int, size: int) -> None:
-        """Delete the entries that the snapshot at index `at` covers, and all obsolete snapshots and parts.
+    async def delete_obsolete(self, session: DatabaseSession, index: int, entries: int, size: int) -> None:
+        """Delete the entries that the snapshot at index `index` covers, and all obsolete snapshots and parts.
 
         The latest entries are retained, up to `entries` in number and `size` in bytes.
         """
         term = self._get_term()
-        last = min(at, max(at - entries, await session.find_surplus(size)))
+        last = min(index, max(index - entries, await session.find_compactable_index(size)))
         while await session.delete_entries(term, last):
             pass
         await session.delete_old_snapshots(term)
-        while await session.delete_orphaned_parts(term, self._unfinished):
+        while await session.delete_orphaned_parts(term, self._active_uploads):
             pass
 
-    async def load(self, session: DatabaseSession, directory: Path, above: int) -> Path:
-        """Download the latest snapshot into a new store in `folder`, and return the path of its data file.
+    async def load(self, session: DatabaseSession, directory: Path, after_index: int) -> Path:
+        """Download the latest snapshot into a new store in `directory`, and return the path of its data file.
 
         Raises DatabaseUnreachable, DatabaseRejected, or LocalCopyDiverged if there is no complete snapshot after index
-        `above`.
+        `after_index`.
         """
-        missed = None
+        failed_snapshot = None
         while True:
             state = await session.find_latest_snapshot()
-            if state is not None and state == missed:
-                raise LocalCopyDiverged(f"the database lacks parts of the state of entry {state.at}: restore a backup")
-            if state is None or state.at <= above:
-                raise LocalCopyDiverged(f"the database lacks entry {above + 1}, and has no state of a later one")
+            if state is not None and state == failed_snapshot:
+                raise LocalCopyDiverged(
+                    f"the database lacks parts of the state of entry {state.log_index}: restore a backup"
+                )
+            if state is None or state.log_index <= after_index:
+                raise LocalCopyDiverged(f"the database lacks entry {after_index + 1}, and has no state of a later one")
             if await self._fetch(session, state, directory):
-                _log.info("snapshot loaded from the database", index=state.at)
+                _log.info("snapshot loaded from the database", index=state.log_index)
                 return directory / DATA_FILE
-            missed = state
+            failed_snapshot = state
 
     async def _fetch(self, session: DatabaseSession, state: StoredSnapshot, directory: Path) -> bool:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
-        draft, parser = await self._run(_create_draft, directory), SnapshotParser()
+        temporary_store, parser = await self._run(_create_temporary_store, directory), SnapshotParser()
         try:
             for part in range(state.parts):
                 data = await session.get_part(state.id, part)
                 if data is None:
                     return False
-                await self._run(_append_records, parser, draft, data)
+                await self._run(_append_records, parser, temporary_store, data)
             if not parser.is_complete:
-                raise SnapshotInvalid(f"the state of entry {state.at} in the database is truncated")
-            applied = _APPLIED.pack(state.at, state.term)
-            draft.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
-            await self._run(draft.sync)
+                raise SnapshotInvalid(f"the state of entry {state.log_index} in the database is truncated")
+            applied = _APPLIED.pack(state.log_index, state.term)
+            temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
+            await self._run(temporary_store.sync)
         finally:
-            draft.close()
+            temporary_store.close()
         return True
 
-    async def _run(self, work: Callable[..., T], *arguments: object) -> T:
-        return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
+    async def _run(self, function: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._executor, function, *arguments)
 
     def close(self) -> None:
         """Shut down the worker thread."""
         self._executor.shutdown(wait=True)
 
 
-def _create_draft(directory: Path) -> LMDBBackend:
+def _create_temporary_store(directory: Path) -> LMDBBackend:
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(mode=0o700)
     return LMDBBackend(directory)
 
 
-def _append_records(parser: SnapshotParser, draft: LMDBBackend, data: bytes) -> None:
+def _append_records(parser: SnapshotParser, temporary_store: LMDBBackend, data: bytes) -> None:
     if records := parser.feed(data):
-        draft.append(records)
+        temporary_store.append(records)
 
 
 def _split_into_parts(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Regroup a byte stream into parts of `PART_BYTES`."""
-    gathered = bytearray()
+    buffer = bytearray()
     for chunk in chunks:
-        gathered += chunk
-        while len(gathered) >= PART_BYTES:
-            yield bytes(gathered[:PART_BYTES])
-            del gathered[:PART_BYTES]
-    if gathered:
-        yield bytes(gathered)
+        buffer += chunk
+        while len(buffer) >= PART_BYTES:
+            yield bytes(buffer[:PART_BYTES])
+            del buffer[:PART_BYTES]
+    if buffer:
+        yield bytes(buffer)

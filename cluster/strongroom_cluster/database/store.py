@@ -72,9 +72,11 @@ class DatabaseStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, shortage=lambda: "the database has no space left")
+        self.group = GroupCommit(log, describe_shortage=lambda: "the database has no space left")
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
-        self.peering = PeerConnections(settings.host, settings.port, None, handle_forwarded, lambda _node: True, log)
+        self.peer_connections = PeerConnections(
+            settings.host, settings.port, None, handle_forwarded, lambda _node: True, log
+        )
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces
         self._reader = DatabaseReader(database)
@@ -83,16 +85,18 @@ class DatabaseStore:
         self._copy = copy
         self._database = database
         self._states = states
-        (self.folder / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
-        self.restoration = DatabaseRestorer(self.folder / STAGED_DIRECTORY, files.backend, database, states, log)
+        (self.directory / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
+        self.restoration = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, states, log)
         self._is_closed = False
         copy.on_replaced.append(self.group.reject_stale_writes)
         log.watch_leader(self._connect_to_leader)
 
     def _connect_to_leader(self, leader: str | None) -> None:
-        self.peering.publish_role()
+        self.peer_connections.publish_role()
         if leader is not None:
-            self.peering.connect_to_leader("" if leader == self.settings.node_id else leader, self.log.leader_address)
+            self.peer_connections.connect_to_leader(
+                "" if leader == self.settings.node_id else leader, self.log.leader_address
+            )
 
     @property
     def shared_backend(self) -> LMDBBackend:
@@ -100,9 +104,9 @@ class DatabaseStore:
         return self.backend
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """Return the directory of the local copy."""
-        return self._files.folder.path
+        return self._files.store_directory.path
 
     @property
     def applied_index(self) -> int:
@@ -114,12 +118,12 @@ class DatabaseStore:
         position = self._copy.position
         return self.backend.open_read_view(), position.index, position.term
 
-    async def import_state(self, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> None:
+    async def import_state(self, records: Iterator[tuple[bytes, bytes]], index: int, term: int) -> None:
         """Store the state of another storage as a snapshot. This node must be the leader. Raises StorageError."""
         try:
             session = await self._database.open()
             try:
-                await self._states.commit(session, await self._states.upload(session, records, at, term))
+                await self._states.commit(session, await self._states.upload(session, records, index, term))
             finally:
                 session.terminate()
         except ClusterError as error:
@@ -141,24 +145,24 @@ class DatabaseStore:
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
-        if self.peering.is_open:
-            self.peering.renew(credentials)
+        if self.peer_connections.is_open:
+            self.peer_connections.renew(credentials)
         else:
-            self.peering.open(None, credentials)
+            self.peer_connections.open(None, credentials)
             self._connect_to_leader(self.log.leader)
 
     def set_silent(self, *, is_silent: bool) -> None:
         """Start or stop ignoring the other nodes and the database, for a drill. The lease expires meanwhile."""
-        self.peering.set_silent(is_silent=is_silent)
+        self.peer_connections.set_silent(is_silent=is_silent)
         if is_silent:
-            self._database.audible.clear()
+            self._database.unmuted.clear()
         else:
-            self._database.audible.set()
+            self._database.unmuted.set()
 
     async def leave(self) -> None:
         """Step down, let running requests finish, and disconnect from the other nodes. Idempotent."""
         await self.log.stop_campaigning()
-        await self.peering.close()
+        await self.peer_connections.close()
         await self.group.drain()
 
     async def close(self) -> None:
@@ -182,7 +186,7 @@ class DatabaseStore:
         leader = self.log.leader
         if leader is None or leader == self.settings.node_id:
             raise ForwardRejected("no other node is known to be active")
-        return await self.peering.forward(leader, self.log.leader_address, header, payload, timeout_seconds)
+        return await self.peer_connections.forward(leader, self.log.leader_address, header, payload, timeout_seconds)
 
 
 def open_database_store(
@@ -208,11 +212,11 @@ def open_database_store(
     database = DatabaseConnector(settings.dialect, lambda: copy.position, directory.path, settings.node_id)
     leader_lease = LeaderLease(database, settings.node_id, settings.address)
     states = DatabaseSnapshots(database, lambda: leader_lease.term)
-    cleaning = LogCompactor(
+    compactor = LogCompactor(
         database, copy, states, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
     )
 
-    loading = asyncio.Lock()
+    load_lock = asyncio.Lock()
 
     async def load(session: DatabaseSession | None) -> None:
         """Load the latest snapshot. `session` is None for a snapshot that this node has restored.
@@ -221,20 +225,22 @@ def open_database_store(
         loads it.
         """
         era = copy.era
-        async with loading:
+        async with load_lock:
             if copy.era != era:
                 return
-            opened = session or await database.open()
+            load_session = session or await database.open()
             try:
-                file = await states.load(opened, directory.path / LOADING_DIRECTORY, above=copy.position.index)
+                file = await states.load(
+                    load_session, directory.path / LOADING_DIRECTORY, after_index=copy.position.index
+                )
             finally:
                 if session is None:
-                    opened.terminate()
+                    load_session.terminate()
             copy.replace(file, is_restored=session is None)
 
-    log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load, cleaning)
+    log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load, compactor)
     store = DatabaseStore(
         settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, states
     )
-    cleaning.get_keep_bytes = lambda: store.history.keep_bytes
+    compactor.get_keep_bytes = lambda: store.history.keep_bytes
     return store

@@ -15,23 +15,23 @@ from strongroom_cluster.transfer import ExportedState, TransferRejected, open_st
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 """Longer than the lease of a node that has vanished without stepping down."""
 
-_IN_USE: Final = "the tables are in use: drop them, or choose other names with `table`"
-_FIRST: Final = b"\x01"  # all internal keys sort before this one
+_IN_USE_MESSAGE: Final = "the tables are in use: drop them, or choose other names with `table`"
+_FIRST_DATA_KEY: Final = b"\x01"  # all internal keys sort before this one
 
 
 async def import_state_into_database(settings: DatabaseSettings, state: ExportedState) -> None:
     """Write a state into the tables, creating them if they are missing. Raises StorageError."""
     async with hold_leadership(settings) as store:
-        if store.backend.create_seeker()(_FIRST) or state.at <= store.applied_index:
-            raise TransferRejected(_IN_USE)
-        await store.import_state(state.records(), state.at, state.term)
+        if store.backend.create_seeker()(_FIRST_DATA_KEY) or state.log_index <= store.applied_index:
+            raise TransferRejected(_IN_USE_MESSAGE)
+        await store.import_state(state.records(), state.log_index, state.term)
 
 
 async def require_empty_database(settings: DatabaseSettings) -> None:
     """Raise StorageError unless the tables hold no state. Missing tables are created."""
     async with hold_leadership(settings) as store:
-        if store.backend.create_seeker()(_FIRST):
-            raise TransferRejected(_IN_USE)
+        if store.backend.create_seeker()(_FIRST_DATA_KEY):
+            raise TransferRejected(_IN_USE_MESSAGE)
 
 
 @asynccontextmanager

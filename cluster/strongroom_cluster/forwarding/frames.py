@@ -37,10 +37,10 @@ Payload = Annotated[bytes, msgspec.Meta(max_length=PAYLOAD_BYTES_MAX)]
 
 
 class RequestFrame(formats.WireMessage, frozen=True, tag=1):
-    """A request. The sender waits at most `patience_ms` milliseconds for the response."""
+    """A request. The sender waits at most `timeout_ms` milliseconds for the response."""
 
     number: Number
-    patience_ms: Number
+    timeout_ms: Number = msgspec.field(name="patience_ms")
     header: Header
     payload: Payload
 
@@ -74,9 +74,9 @@ class CancelFrame(formats.WireMessage, frozen=True, tag=5):
 
 
 class ShutdownFrame(formats.WireMessage, frozen=True, tag=6):
-    """A shutdown notice: requests numbered above `last_taken` were not started and never will be."""
+    """A shutdown notice: requests numbered above `last_accepted` were not started and never will be."""
 
-    last_taken: Number
+    last_accepted: Number = msgspec.field(name="last_taken")
 
 
 class WelcomeFrame(formats.WireMessage, frozen=True, tag=0):
@@ -90,7 +90,7 @@ Frame = WelcomeFrame | RequestFrame | ResponseFrame | RejectFrame | OutcomeUnkno
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Frame))
 
 # The field counts of the first release's frames. Never add to this table.
-_OLDEST: Final[Mapping[type[formats.WireMessage], int]] = {
+_FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
     WelcomeFrame: 1,
     RequestFrame: 4,
     ResponseFrame: 3,
@@ -111,7 +111,11 @@ def encode(frame: Frame, reads: int = formats.LATEST_FORMAT) -> bytes:
     """
     if isinstance(frame, RequestFrame | ResponseFrame):
         check_size_limits(frame.header, frame.payload)
-    body = _encode(frame) if reads > formats.OLDEST_FORMAT else formats.encode_for_oldest_format(frame, _OLDEST)
+    body = (
+        _encode(frame)
+        if reads > formats.OLDEST_FORMAT
+        else formats.encode_for_oldest_format(frame, _FIRST_RELEASE_FIELD_COUNTS)
+    )
     if body is None:
         raise FrameTypeUnknown("the other node is of an older version and does not know this kind of frame")
     return len(body).to_bytes(LENGTH_BYTES, "big") + body

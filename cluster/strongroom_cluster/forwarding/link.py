@@ -124,30 +124,30 @@ class ForwardLink(asyncio.Protocol):
         """Parse and dispatch all complete frames."""
         buffer = self._buffer
         buffer += data
-        at = 0
+        offset = 0
         try:
-            while len(buffer) - at >= LENGTH_BYTES and not self._is_closed:
-                size = int.from_bytes(buffer[at : at + LENGTH_BYTES], "big")
+            while len(buffer) - offset >= LENGTH_BYTES and not self._is_closed:
+                size = int.from_bytes(buffer[offset : offset + LENGTH_BYTES], "big")
                 if size > FRAME_BYTES_MAX:
                     self._reject_peer("a frame is too large")
                     break
-                end = at + LENGTH_BYTES + size
+                end = offset + LENGTH_BYTES + size
                 if len(buffer) < end:
                     break
                 try:
-                    with memoryview(buffer) as view, view[at + LENGTH_BYTES : end] as body:
+                    with memoryview(buffer) as view, view[offset + LENGTH_BYTES : end] as body:
                         frame = decode(body)
                 except FrameTypeUnknown:
-                    at = end
+                    offset = end
                     continue
-                at = end
+                offset = end
                 self.on_frame(frame)
         except ForwardFrameInvalid as error:
             self._reject_peer(str(error))
         if self._is_closed:
             buffer.clear()
         else:
-            del buffer[:at]
+            del buffer[:offset]
 
     def pause_writing(self) -> None:
         """Mark the link as unwritable, because its write buffer is full."""
@@ -159,12 +159,12 @@ class ForwardLink(asyncio.Protocol):
         self.is_writable = True
         self.on_writable()
 
-    def set_reading_paused(self, hold: bool) -> None:
+    def set_reading_paused(self, is_paused: bool) -> None:
         """Pause or resume reading from the peer."""
         transport = self._transport
-        if transport is None or transport.is_closing() or transport.is_reading() is not hold:
+        if transport is None or transport.is_closing() or transport.is_reading() is not is_paused:
             return
-        if hold:
+        if is_paused:
             transport.pause_reading()
         else:
             transport.resume_reading()

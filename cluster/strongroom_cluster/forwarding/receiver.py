@@ -43,13 +43,13 @@ REQUEST_TIMEOUT_SECONDS_MAX: Final = 600.0
 class ForwardReceiver:
     """Accepts connections from members and passes their requests to `handler`."""
 
-    def __init__(self, handler: ForwardHandler, is_member: Callable[[str], bool], refusals: RejectionLog) -> None:
-        self.refusals = refusals
+    def __init__(self, handler: ForwardHandler, is_member: Callable[[str], bool], rejection_log: RejectionLog) -> None:
+        self.rejection_log = rejection_log
         self.handler = handler
         self.is_member = is_member
         self.running = 0
         self.running_bytes = 0
-        self.is_leaving = False
+        self.is_closing = False
         self._links: set[_ReceiverLink] = set()
         self._tasks: set[asyncio.Future[Any]] = set()
         self._idle = asyncio.Event()
@@ -74,7 +74,7 @@ class ForwardReceiver:
 
     async def close(self, grace_seconds: float = 0.0) -> None:
         """Announce shutdown, let running requests finish within the grace period, then close. Idempotent."""
-        self.is_leaving = True
+        self.is_closing = True
         for link in list(self._links):
             link.announce_shutdown()
         try:
@@ -92,9 +92,9 @@ class ForwardReceiver:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def start_task(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
-        """Run `work` as a task that `close` cancels."""
-        task = asyncio.ensure_future(work)
+    def start_task(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
+        """Run `awaitable` as a task that `close` cancels."""
+        task = asyncio.ensure_future(awaitable)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -103,10 +103,12 @@ class ForwardReceiver:
 
     def register_link(self, link: "_ReceiverLink") -> None:
         """Register and welcome an authenticated link, or reject it."""
-        of_peer = [other for other in self._links if other.peer == link.peer]
-        if self.is_leaving or not self.is_member(link.peer) or len(of_peer) >= LINKS_PER_PEER_MAX:
-            if not self.is_leaving:
-                self.refusals.report_rejection("no member of this cluster, or too many connections of it", link.peer)
+        peer_links = [other for other in self._links if other.peer == link.peer]
+        if self.is_closing or not self.is_member(link.peer) or len(peer_links) >= LINKS_PER_PEER_MAX:
+            if not self.is_closing:
+                self.rejection_log.report_rejection(
+                    "no member of this cluster, or too many connections of it", link.peer
+                )
             link.abort()
             return
         self._links.add(link)
@@ -140,7 +142,7 @@ class _ReceiverLink(ForwardLink):
         super().__init__()
         self._owner = owner
         self._last = 0
-        self._is_leaving = False
+        self._is_closing = False
         self._running: dict[int, asyncio.Future[Any]] = {}
 
     @property
@@ -150,8 +152,8 @@ class _ReceiverLink(ForwardLink):
 
     def announce_shutdown(self) -> None:
         """Stop accepting requests, and send the peer the number of the last one accepted."""
-        if not self._is_leaving:
-            self._is_leaving = True
+        if not self._is_closing:
+            self._is_closing = True
             self.send_frame(ShutdownFrame(self._last))
 
     def on_open(self) -> None:
@@ -160,7 +162,7 @@ class _ReceiverLink(ForwardLink):
 
     def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.refusals.report_rejection(reason, self.peer or self.where)
+        self._owner.rejection_log.report_rejection(reason, self.peer or self.where)
 
     def on_close(self) -> None:
         """Unregister from the receiver and cancel this link's requests."""
@@ -192,8 +194,8 @@ class _ReceiverLink(ForwardLink):
         if request_frame.number <= self._last:
             raise ForwardFrameInvalid("a request came twice")
         owner = self._owner
-        if self._is_leaving:
-            return  # the Leave frame has already told the peer
+        if self._is_closing:
+            return  # the shutdown frame has already notified the peer
         self._last = request_frame.number
         if not owner.is_member(self.peer):
             self.send_frame(RejectFrame(request_frame.number, "this node is no member of the cluster any more"))
@@ -209,7 +211,7 @@ class _ReceiverLink(ForwardLink):
         self._owner.release_capacity(size)
 
     async def _handle_request(self, request_frame: RequestFrame) -> None:
-        timeout_seconds = min(request_frame.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
+        timeout_seconds = min(request_frame.timeout_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
         try:
             async with asyncio.timeout(timeout_seconds):
                 header, payload = await self._owner.handler(

@@ -40,9 +40,9 @@ class ForwardSender:
         self, credentials: NodeCredentials | None, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS
     ) -> None:
         """Create a sender. Without credentials, it cannot dial other nodes."""
-        self.refusals = RejectionLog("connection to the active node rejected")
+        self.rejection_log = RejectionLog("connection to the active node rejected")
         self._connect_seconds_max = connect_seconds_max
-        self._flight = _InFlightLimit()
+        self._in_flight_limit = _InFlightLimit()
         self._links: dict[tuple[str, str], _SenderLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
         self._waiting_targets: list[tuple[str, str]] = []  # the target of each request that waits for a link
@@ -61,7 +61,7 @@ class ForwardSender:
     @property
     def in_flight_count(self) -> int:
         """Return the number of requests in flight."""
-        return self._flight.count
+        return self._in_flight_limit.count
 
     def preconnect(self, peer: str, address: str) -> None:
         """Connect to a newly known active node ahead of the first request."""
@@ -80,7 +80,7 @@ class ForwardSender:
         started_at = asyncio.get_running_loop().time()
         try:
             async with asyncio.timeout(timeout_seconds):
-                await self._flight.acquire(len(payload))
+                await self._in_flight_limit.acquire(len(payload))
                 try:
                     ready = await self._acquire_link((peer, address))
                     left = timeout_seconds - (asyncio.get_running_loop().time() - started_at)
@@ -88,7 +88,7 @@ class ForwardSender:
                     link = ready
                     return await link.wait_for_response(pending_response)
                 finally:
-                    self._flight.release(len(payload))
+                    self._in_flight_limit.release(len(payload))
         except TimeoutError:
             if link is None:
                 raise ForwardRejected("the request could not be sent to the active node in time") from None
@@ -107,7 +107,7 @@ class ForwardSender:
         """
         self._is_closed = True
         if grace_seconds:
-            await self._flight.wait_until_empty(grace_seconds)
+            await self._in_flight_limit.wait_until_empty(grace_seconds)
         dials = list(self._dials.values())
         for dial in dials:
             dial.cancel()
@@ -145,7 +145,7 @@ class ForwardSender:
         dial = self._dials.get(target)
         if dial is None:
             dial = self._dials[target] = asyncio.get_running_loop().create_task(self._open_link(target))
-            dial.add_done_callback(lambda done: self._finish_dial(target, done))
+            dial.add_done_callback(lambda task: self._finish_dial(target, task))
         return dial
 
     def _finish_dial(self, target: tuple[str, str], dial: asyncio.Task["_SenderLink"]) -> None:
@@ -154,7 +154,7 @@ class ForwardSender:
             return
         error = dial.exception()
         if isinstance(error, ssl.SSLError | CertificateInvalid):
-            self.refusals.report_rejection(str(error), target[0])
+            self.rejection_log.report_rejection(str(error), target[0])
         elif error is None:
             # A link to another node may have opened just now, for a request that has not been sent yet.
             for other in [other for other in self._links if other == target or other not in self._waiting_targets]:
@@ -253,9 +253,9 @@ class _SenderLink(ForwardLink):
 
     async def wait_for_response(self, number: int) -> ForwardedResponse:
         """Wait for the response to a request. If the wait is canceled, send the peer a Cancel frame."""
-        answered = self._in_flight[number]
+        response_future = self._in_flight[number]
         try:
-            return await answered
+            return await response_future
         finally:
             if self._in_flight.pop(number, None) is not None and self.is_open:
                 self.send_frame(CancelFrame(number))
@@ -270,7 +270,7 @@ class _SenderLink(ForwardLink):
 
     def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.refusals.report_rejection(reason, self.peer or self.where)
+        self._owner.rejection_log.report_rejection(reason, self.peer or self.where)
 
     def on_close(self) -> None:
         """Wake all waiters, and fail pending requests with ForwardOutcomeUnknown."""
@@ -294,10 +294,10 @@ class _SenderLink(ForwardLink):
                 if version != VERSION or self._welcome.is_set():
                     raise ForwardFrameInvalid("a welcome to another version, or a second one")
                 self._welcome.set()
-            case ShutdownFrame(last_taken):
+            case ShutdownFrame(last_accepted):
                 self._is_retired = True
                 self._fail_requests_above(
-                    last_taken, ForwardRejected("the active node is shutting down and did not start this request")
+                    last_accepted, ForwardRejected("the active node is shutting down and did not start this request")
                 )
                 if not self._in_flight:
                     self.flush_and_close()
@@ -315,19 +315,19 @@ class _SenderLink(ForwardLink):
     ) -> None:
         if not 0 < number <= self._last:
             raise ForwardFrameInvalid("received a response without a matching request")
-        waiting = self._in_flight.pop(number, None)
-        if waiting is None or waiting.done():
+        response_future = self._in_flight.pop(number, None)
+        if response_future is None or response_future.done():
             return
         if isinstance(outcome, ForwardedResponse):
-            waiting.set_result(outcome)
+            response_future.set_result(outcome)
         else:
-            waiting.set_exception(outcome)
+            response_future.set_exception(outcome)
 
-    def _fail_requests_above(self, above: int, error: Exception) -> None:
-        for number in [number for number in self._in_flight if number > above]:
-            waiting = self._in_flight.pop(number)
-            if not waiting.done():
-                waiting.set_exception(error)
+    def _fail_requests_above(self, last_accepted: int, error: Exception) -> None:
+        for number in [number for number in self._in_flight if number > last_accepted]:
+            response_future = self._in_flight.pop(number)
+            if not response_future.done():
+                response_future.set_exception(error)
 
 
 def _require_peer(link: ForwardLink, peer: str) -> None:
@@ -341,23 +341,23 @@ class _InFlightLimit:
     def __init__(self) -> None:
         self.count = 0
         self._bytes = 0
-        self._emptied: list[asyncio.Future[None]] = []
-        self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
+        self._drain_waiters: list[asyncio.Future[None]] = []
+        self._waiters: deque[tuple[asyncio.Future[None], int]] = deque()
 
     async def acquire(self, size: int) -> None:
         """Reserve capacity until `release`. Raises ForwardRejected if too many requests are already waiting."""
-        if self._waiting or not self._has_room(size):
-            if len(self._waiting) >= WAITING_MAX:
+        if self._waiters or not self._has_capacity(size):
+            if len(self._waiters) >= WAITING_MAX:
                 raise ForwardRejected("too many requests wait for the active node")
-            turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            self._waiting.append((turn, size))
+            waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._waiters.append((waiter, size))
             try:
-                await turn
+                await waiter
             except BaseException:
-                if turn.done() and not turn.cancelled():
+                if waiter.done() and not waiter.cancelled():
                     self.release(size)
                 else:
-                    self._waiting.remove((turn, size))
+                    self._waiters.remove((waiter, size))
                     self._admit_waiters()
                 raise
         else:
@@ -368,11 +368,11 @@ class _InFlightLimit:
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while self.count:
-                    emptied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-                    self._emptied.append(emptied)
-                    await emptied
+                    waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+                    self._drain_waiters.append(waiter)
+                    await waiter
 
-    def _has_room(self, size: int) -> bool:
+    def _has_capacity(self, size: int) -> bool:
         return self.count == 0 or (self.count < IN_FLIGHT_MAX and self._bytes + size <= IN_FLIGHT_BYTES_MAX)
 
     def _reserve_capacity(self, size: int) -> None:
@@ -384,15 +384,15 @@ class _InFlightLimit:
         self.count -= 1
         self._bytes -= size
         self._admit_waiters()
-        if not self.count and self._emptied:
-            emptied, self._emptied = self._emptied, []
-            for waiting in emptied:
-                if not waiting.done():
-                    waiting.set_result(None)
+        if not self.count and self._drain_waiters:
+            waiters, self._drain_waiters = self._drain_waiters, []
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
 
     def _admit_waiters(self) -> None:
-        while self._waiting and (self._waiting[0][0].done() or self._has_room(self._waiting[0][1])):
-            turn, size = self._waiting.popleft()
-            if not turn.done():
+        while self._waiters and (self._waiters[0][0].done() or self._has_capacity(self._waiters[0][1])):
+            waiter, size = self._waiters.popleft()
+            if not waiter.done():
                 self._reserve_capacity(size)
-                turn.set_result(None)
+                waiter.set_result(None)

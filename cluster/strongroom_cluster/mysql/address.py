@@ -34,7 +34,7 @@ def split_server_address(address: str) -> tuple[str, int]:
     is_bracketed = host.startswith("[") and host.endswith("]")
     host, number = host[1:-1] if is_bracketed else host, parse_port(port)
     allowed = ".-_:%" if is_bracketed else ".-_"
-    if not number or not host or not all(each.isalnum() or each in allowed for each in host):
+    if not number or not host or not all(character.isalnum() or character in allowed for character in host):
         raise MySQLSettingInvalid("address must be one host with an optional port, such as db.example.com:3306")
     return host, number
 

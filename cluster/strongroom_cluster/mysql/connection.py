@@ -42,14 +42,14 @@ _QUIT: Final = b"\x01\x00\x00\x00\x01"  # COM_QUIT; without it, the server logs 
 _LOGIN_REJECTED: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS, UNSUPPORTED_PLUGIN})
 _DISK_FULL: Final = frozenset({1021, 1114})
 _READ_ONLY: Final = frozenset({1290, 1792, 1836})  # another server is now the primary
-_UNCERTAIN: Final = frozenset(
+_UNKNOWN_OUTCOME_ERRORS: Final = frozenset(
     {1026, 1053, 1105, 1152, 1180, 1181, 1184, 1317, 1598, 1927, 1969, 3100, 3169, 4031, *range(1156, 1162)}
 )
 """Errors of the binary log, the commit, the network or a kill, and "unknown error". None of them proves a rollback."""
 _SERVER_ERRORS: Final = (range(1000, 2000), range(3000, 7000))
 """Other numbers come from the driver or from a proxy, which cannot know what the server did."""
 # The driver raises the last four for a stream that it has closed, and for a peer that is no MySQL server.
-_BROKEN: Final = (OSError, RuntimeError, AttributeError, ValueError, struct.error, IndexError)
+_CONNECTION_ERRORS: Final = (OSError, RuntimeError, AttributeError, ValueError, struct.error, IndexError)
 
 
 class StatementFailed(DatabaseRejected):
@@ -77,7 +77,7 @@ class _Driver(GuardedConnection):
     def close(self, *, is_idle: bool = False) -> None:
         """Close the socket without waiting for unsent data, which a frozen server would never take."""
         if self._writer is not None:
-            with suppress(*_BROKEN):
+            with suppress(*_CONNECTION_ERRORS):
                 if is_idle and self.is_open:
                     self._writer.write(_QUIT)
                 self._writer.transport.abort()
@@ -122,7 +122,7 @@ class MySQLConnection:
                 raise StatementFailed(code, reason) from error
             self.terminate()
             raise DatabaseUnreachable(f"{self.server}: {reason}") from error
-        except _BROKEN as error:
+        except _CONNECTION_ERRORS as error:
             self.terminate()
             raise DatabaseUnreachable(f"{self.server}: the connection was lost") from error
         except BaseException:
@@ -195,13 +195,13 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
     except Error as error:
         code, reason = _describe_error(error)
         raise (DatabaseRejected if code in _LOGIN_REJECTED else DatabaseUnreachable)(f"{server}: {reason}") from error
-    except _BROKEN as error:
+    except _CONNECTION_ERRORS as error:
         raise DatabaseUnreachable(f"{server} closed the connection, or is not a MySQL server") from error
     return MySQLConnection(driver, server)
 
 
 def _proves_rollback(code: int) -> bool:
-    return code not in _UNCERTAIN and any(code in codes for codes in _SERVER_ERRORS)
+    return code not in _UNKNOWN_OUTCOME_ERRORS and any(code in codes for codes in _SERVER_ERRORS)
 
 
 def _describe_error(error: Error) -> tuple[int, str]:

@@ -48,16 +48,18 @@ class NodeLock:
         self._tables = tables
         self._connection: MySQLConnection | None = None
         self._is_held = False
-        self._holding: asyncio.Task[None] | None = None
+        self._keepalive_task: asyncio.Task[None] | None = None
 
     async def claim(self, registration: NodeRegistration) -> bool:
         """Take the lock and hold it until `close`. Return False if another process has it.
 
         Raises DatabaseUnreachable or DatabaseRejected.
         """
-        if self._holding is None and await self._acquire_or_ping(registration):
-            self._holding = asyncio.get_running_loop().create_task(self._hold(registration), name="mysql node lock")
-        return self._holding is not None
+        if self._keepalive_task is None and await self._acquire_or_ping(registration):
+            self._keepalive_task = asyncio.get_running_loop().create_task(
+                self._hold(registration), name="mysql node lock"
+            )
+        return self._keepalive_task is not None
 
     async def _acquire_or_ping(self, registration: NodeRegistration) -> bool:
         connection = self._connection
@@ -67,7 +69,9 @@ class NodeLock:
             await connection.execute(f"SET SESSION wait_timeout = {IDLE_TIMEOUT_SECONDS}")
         if self._is_held:
             connection.require_writable((await connection.query("SELECT @@global.read_only"))[0][0])
-        elif (await connection.query(f"SELECT GET_LOCK({registration.locks.name_node(registration.node)}, 0)"))[0][0]:
+        elif (await connection.query(f"SELECT GET_LOCK({registration.locks.build_node_name(registration.node)}, 0)"))[
+            0
+        ][0]:
             await connection.execute(registration.build_upsert(self._tables))
             await connection.execute(
                 f"UPDATE {self._tables.nodes} SET format = {registration.format},"
@@ -92,8 +96,8 @@ class NodeLock:
 
     async def close(self) -> None:
         """Release the lock. Idempotent."""
-        holding, self._holding = self._holding, None
-        if holding is not None:
-            holding.cancel()
-            await asyncio.wait([holding])
+        keepalive_task, self._keepalive_task = self._keepalive_task, None
+        if keepalive_task is not None:
+            keepalive_task.cancel()
+            await asyncio.wait([keepalive_task])
         self._disconnect()

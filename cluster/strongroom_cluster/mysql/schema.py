@@ -57,7 +57,7 @@ class Tables:
             raise TablePrefixInvalid(f"table must have 1 to {PREFIX_LENGTH_MAX} characters that MySQL allows")
         self._database = database
         self._prefix = prefix
-        self.lead, self.log, self.nodes = self._qualify("lead"), self._qualify("log"), self._qualify("nodes")
+        self.leader, self.log, self.nodes = self._qualify("lead"), self._qualify("log"), self._qualify("nodes")
         self.states, self.state = self._qualify("states"), self._qualify("state")
 
     def _qualify(self, suffix: str) -> str:
@@ -74,7 +74,7 @@ class Tables:
             f"CREATE DATABASE IF NOT EXISTS {quote_identifier(self._database)}",
             *(f"CREATE TABLE IF NOT EXISTS {self._qualify(name)} ({sql}) {options}" for name, sql in _COLUMNS.items()),
             (
-                f"INSERT IGNORE INTO {self.lead} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history)},"
+                f"INSERT IGNORE INTO {self.leader} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history)},"
                 f" {LATEST_FORMAT} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {self.log})"
                 f" AND NOT EXISTS (SELECT 1 FROM {self.states})"
             ),
@@ -103,11 +103,11 @@ class LockNames:
 
     prefix: str
 
-    def name_term(self, term: int | str) -> str:
+    def build_term_name(self, term: int | str) -> str:
         """Name the lock of the session that owns a term, given as a number or a column."""
         return f"CONCAT('{self.prefix}:term:', {term})"
 
-    def name_node(self, node: str) -> str:
+    def build_node_name(self, node: str) -> str:
         """Name the lock of a running node, given as the result of `quote_node` or a column."""
         return f"CONCAT('{self.prefix}:node:', {node})"
 

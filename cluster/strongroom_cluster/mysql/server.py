@@ -28,7 +28,11 @@ VARIABLES: Final = (
     "version",
     "wsrep_on",
     "wsrep_provider",
-    *(f"{prefix}_{name}" for prefix, waits in _SEMISYNC.items() for name in ("enabled", "timeout", waits)),
+    *(
+        f"{prefix}_{name}"
+        for prefix, wait_variables in _SEMISYNC.items()
+        for name in ("enabled", "timeout", wait_variables)
+    ),
 )
 """The variables that `assess_server` reads. Each server has only some of them."""
 
@@ -53,7 +57,7 @@ class ServerProfile:
 
 def assess_server(variables: Mapping[str, str]) -> ServerProfile:
     """Build the profile of a server. Raises DatabaseUnsupported, which names the variable."""
-    if reasons := list(_list_obstacles(variables)):
+    if reasons := list(_list_unsupported_settings(variables)):
         raise DatabaseUnsupported("; ".join(reasons))
     is_semisync = any(variables.get(f"{prefix}_enabled") == "ON" for prefix in _SEMISYNC)
     return ServerProfile(
@@ -71,7 +75,7 @@ def is_off(value: object) -> bool:
     return value in {0, "0", "OFF"}
 
 
-def _list_obstacles(variables: Mapping[str, str]) -> Iterator[str]:
+def _list_unsupported_settings(variables: Mapping[str, str]) -> Iterator[str]:
     version = variables.get("version", "")
     numbers = tuple(int(number) for number in re.findall("[0-9]{1,9}", version)[:2])
     if numbers < (_MARIADB_VERSION_MIN if "mariadb" in version.lower() else _MYSQL_VERSION_MIN):
@@ -92,12 +96,12 @@ def _list_risks(variables: Mapping[str, str]) -> Iterator[str]:
         yield f"the database runs with innodb_flush_log_at_trx_commit = {flush}: a crash can lose acknowledged writes"
     if variables.get("log_bin") == "ON" and (sync := variables.get("sync_binlog")) != "1":
         yield f"the database runs with sync_binlog = {sync}: a power failure can lose acknowledged writes"
-    for prefix, waits in _SEMISYNC.items():
+    for prefix, wait_variables in _SEMISYNC.items():
         if variables.get(f"{prefix}_enabled") != "ON":
             continue
         if variables.get("log_bin") != "ON":
             yield f"{prefix}_enabled has no effect with log_bin = OFF: {_FALLBACK}"
         if (timeout := int(variables[f"{prefix}_timeout"])) < SEMISYNC_TIMEOUT_MILLISECONDS_MIN:
             yield f"the database runs with {prefix}_timeout = {timeout}: after so many milliseconds, {_FALLBACK}"
-        if variables.get(f"{prefix}_{waits}") == "OFF":
-            yield f"the database runs with {prefix}_{waits} = OFF: {_FALLBACK}"
+        if variables.get(f"{prefix}_{wait_variables}") == "OFF":
+            yield f"the database runs with {prefix}_{wait_variables} = OFF: {_FALLBACK}"

@@ -40,7 +40,7 @@ _MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the lo
 _TERM_DRAWS_MAX: Final = 3  # a competitor may draw the same number
 
 _NO_SUCH_DATABASE_OR_TABLE: Final = frozenset({1049, 1146})
-_SILENCE: Final = "TIMESTAMPDIFF(MICROSECOND, renewed, UTC_TIMESTAMP(6))"
+_LEASE_AGE: Final = "TIMESTAMPDIFF(MICROSECOND, renewed, UTC_TIMESTAMP(6))"
 _MICROSECONDS: Final = 1_000_000
 
 
@@ -85,7 +85,7 @@ class MySQLSession:
     async def has_tables(self) -> bool:
         """Return whether the leader row exists, which is created last."""
         try:
-            return bool(await self._query(f"SELECT 1 FROM {self._tables.lead}"))
+            return bool(await self._query(f"SELECT 1 FROM {self._tables.leader}"))
         except StatementFailed as error:
             if error.code not in _NO_SUCH_DATABASE_OR_TABLE:
                 raise
@@ -122,7 +122,7 @@ class MySQLSession:
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
         """Raise the format if the rows of the nodes that hold their locks show that all of them read it."""
-        is_running = f"IS_USED_LOCK({self._registration.locks.name_node('node')}) IS NOT NULL"
+        is_running = f"IS_USED_LOCK({self._registration.locks.build_node_name('node')}) IS NOT NULL"
         rows = await self._query(f"SELECT node, format FROM {self._tables.nodes} WHERE {is_running}")
         formats = {quote_text(node): node_format for node, node_format in rows}
         if min(formats.values(), default=0) < number or any(quote_node(node) not in formats for node in node_ids):
@@ -131,34 +131,34 @@ class MySQLSession:
 
     # Following
 
-    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
+    async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
         """Read the leader row."""
         await self._connection.refresh_profile()
-        term, holder, address, silence, owner, last_index, number, read_only = await self._read_from_leader_row(
-            f"term, holder, address, {_SILENCE}, IS_USED_LOCK({self._registration.locks.name_term('term')}),"
+        term, holder, address, lease_age, owner, last_index, number, read_only = await self._read_from_leader_row(
+            f"term, holder, address, {_LEASE_AGE}, IS_USED_LOCK({self._registration.locks.build_term_name('term')}),"
             f" {self._last_index}, format, CONCAT(@@global.read_only)"  # MariaDB's JSON would have a bare OFF
         )
         self._connection.require_writable(read_only)
-        if proves and self._connection.profile.is_synchronous:
+        if verify_primary and self._connection.profile.is_synchronous:
             await self._commit_proof()
         is_connected = bool(holder) and owner is not None
-        return LeaderRow(term, holder, address, silence / _MICROSECONDS, is_connected, last_index, number)
+        return LeaderRow(term, holder, address, lease_age / _MICROSECONDS, is_connected, last_index, number)
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row, and in a second statement the entries if there are new ones."""
-        seen = await self.read_leader_row(proves=True)
-        if seen.last_index <= after:
-            return seen, ()
+        leader_row = await self.read_leader_row(verify_primary=True)
+        if leader_row.last_index <= after:
+            return leader_row, ()
         if not self._connection.profile.are_reads_durable and not self._connection.profile.is_synchronous:
             await self._commit_proof()
-        log, span = self._tables.log, f"BETWEEN {after + 1} AND {min(seen.last_index, after + FETCH_ENTRIES_MAX)}"
+        log, span = self._tables.log, f"BETWEEN {after + 1} AND {min(leader_row.last_index, after + FETCH_ENTRIES_MAX)}"
         rows = await self._query(
             f"SELECT log_index, term, data FROM {log} AS e WHERE log_index {span} AND (SELECT COALESCE(SUM(size), 0)"
             f" FROM {log} AS b WHERE b.log_index {span} AND b.log_index < e.log_index) < {FETCH_BYTES_MAX}"
             " ORDER BY log_index",
             seconds=compute_timeout(FETCH_BYTES_MAX),
         )
-        return seen, [LogEntry(*row) for row in rows]
+        return leader_row, [LogEntry(*row) for row in rows]
 
     async def _commit_proof(self) -> None:
         """Commit a write, which proves two things about what this session has read.
@@ -170,9 +170,9 @@ class MySQLSession:
 
     async def _read_from_leader_row(self, columns: str) -> Any:
         """Return the values of expressions. They travel in one column, because the driver's cost is per column."""
-        rows = await self._query(f"SELECT JSON_ARRAY({columns}) AS a FROM {self._tables.lead} WHERE id = 1")
+        rows = await self._query(f"SELECT JSON_ARRAY({columns}) AS a FROM {self._tables.leader} WHERE id = 1")
         if not rows:
-            raise DatabaseRejected(f"the row of {self._tables.lead} is missing: restore all tables from one backup")
+            raise DatabaseRejected(f"the row of {self._tables.leader} is missing: restore all tables from one backup")
         return json.loads(rows[0][0])
 
     # Leading
@@ -182,8 +182,8 @@ class MySQLSession:
         return await self._start_term(
             term,
             f", holder = {quote_text(self._node_id)}, address = {quote_text(address)}",
-            f" AND (holder = '' OR IS_USED_LOCK({self._registration.locks.name_term(term)}) IS NULL"
-            f" OR ABS({_SILENCE}) > {int(LEASE_SECONDS * _MICROSECONDS)})",
+            f" AND (holder = '' OR IS_USED_LOCK({self._registration.locks.build_term_name(term)}) IS NULL"
+            f" OR ABS({_LEASE_AGE}) > {int(LEASE_SECONDS * _MICROSECONDS)})",
         )
 
     async def raise_term(self, term: int) -> int:
@@ -192,20 +192,20 @@ class MySQLSession:
 
     async def _start_term(self, term: int, assignments: str = "", condition: str = "") -> int:
         """Choose the next term and take its lock first, so that no node sees the term without a live owner."""
-        following = await self._lock_next_term(term)
+        next_term = await self._lock_next_term(term)
         if await self._update_leader_row(
-            term, f"term = {following}, renewed = UTC_TIMESTAMP(6){assignments}", condition
+            term, f"term = {next_term}, renewed = UTC_TIMESTAMP(6){assignments}", condition
         ):
-            return following
-        await self._execute(f"DO RELEASE_LOCK({self._registration.locks.name_term(following)})")
+            return next_term
+        await self._execute(f"DO RELEASE_LOCK({self._registration.locks.build_term_name(next_term)})")
         return 0
 
     async def _lock_next_term(self, term: int) -> int:
         """Choose a later term and take its lock. A failure raises, because 0 would mean that `term` is fenced."""
         for _ in range(_TERM_DRAWS_MAX):
-            following = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
-            if (await self._query(f"SELECT GET_LOCK({self._registration.locks.name_term(following)}, 0)"))[0][0]:
-                return following
+            next_term = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
+            if (await self._query(f"SELECT GET_LOCK({self._registration.locks.build_term_name(next_term)}, 0)"))[0][0]:
+                return next_term
         raise DatabaseRejected("GET_LOCK does not grant the lock for a new term")
 
     async def renew(self, term: int) -> bool:
@@ -218,8 +218,10 @@ class MySQLSession:
         await self._update_leader_row(term, "holder = '', address = ''")
 
     async def _update_leader_row(self, term: int, assignments: str, condition: str = "") -> bool:
-        lead = self._tables.lead
-        return bool(await self._execute(f"UPDATE {lead} SET {assignments} WHERE id = 1 AND term = {term}{condition}"))
+        leader_table = self._tables.leader
+        return bool(
+            await self._execute(f"UPDATE {leader_table} SET {assignments} WHERE id = 1 AND term = {term}{condition}")
+        )
 
     async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
         """Insert the entries. One statement cannot also update the leader row, so the lease is renewed separately."""
@@ -246,7 +248,7 @@ class MySQLSession:
         """Return the total size of the entries above an index."""
         return await self._aggregate(f"SELECT SUM(size) FROM {self._tables.log} WHERE log_index > {after}")
 
-    async def find_surplus(self, size: int) -> int:
+    async def find_compactable_index(self, size: int) -> int:
         """Return the last index that is not among the latest `size` bytes of the log."""
         return await self._aggregate(
             "SELECT MAX(log_index) FROM (SELECT log_index, SUM(size) OVER (ORDER BY log_index DESC) AS since"
@@ -281,8 +283,9 @@ class MySQLSession:
         tables = self._tables
         return bool(
             await self._execute(
-                f"INSERT INTO {tables.states} SELECT {snapshot.id}, {snapshot.at}, {snapshot.term}, {snapshot.parts}"
-                f" FROM {tables.lead} WHERE id = 1 AND term = {term}"
+                f"INSERT INTO {tables.states} SELECT {snapshot.id}, {snapshot.log_index}, {snapshot.term},"
+                f" {snapshot.parts}"
+                f" FROM {tables.leader} WHERE id = 1 AND term = {term}"
                 f" AND (SELECT COUNT(*) FROM {tables.state} WHERE id = {snapshot.id}) = {snapshot.parts} FOR UPDATE"
             )
         )
@@ -296,18 +299,18 @@ class MySQLSession:
     async def delete_old_snapshots(self, term: int) -> None:  # noqa: ARG002
         """Delete all snapshots except the latest, and the rows of nodes that are not running."""
         if latest := await self.find_latest_snapshot():
-            await self._delete(f"{self._tables.states} WHERE log_index < {latest.at}")
+            await self._delete(f"{self._tables.states} WHERE log_index < {latest.log_index}")
         await self._delete(
-            f"{self._tables.nodes} WHERE IS_USED_LOCK({self._registration.locks.name_node('node')}) IS NULL"
+            f"{self._tables.nodes} WHERE IS_USED_LOCK({self._registration.locks.build_node_name('node')}) IS NULL"
         )
 
-    async def delete_orphaned_parts(self, term: int, uploading: Collection[int]) -> bool:
+    async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of orphaned parts. The fence protects the parts that the next leader uploads."""
         tables = self._tables
         return await self._delete(
             f"{tables.state} WHERE id NOT IN (SELECT id FROM {tables.states})"
-            + "".join(f" AND id <> {snapshot_id}" for snapshot_id in uploading)
-            + f" AND EXISTS (SELECT 1 FROM {tables.lead} WHERE id = 1 AND term = {term} LOCK IN SHARE MODE)"
+            + "".join(f" AND id <> {snapshot_id}" for snapshot_id in active_uploads)
+            + f" AND EXISTS (SELECT 1 FROM {tables.leader} WHERE id = 1 AND term = {term} LOCK IN SHARE MODE)"
             f" ORDER BY id, part LIMIT {_DELETE_PARTS_MAX}"
         )
 
@@ -321,10 +324,13 @@ def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]
     FOR UPDATE holds the leader row until the commit. Without it a takeover would not wait, and the entries of the old
     term could appear after the new leader has read the end of the log.
     """
-    rows = [b"%d AS i, %d AS s, %b AS d" % (at, len(data), encode_blob(data)) for at, data in enumerate(entries, first)]
+    rows = [
+        b"%d AS i, %d AS s, %b AS d" % (index, len(data), encode_blob(data))
+        for index, data in enumerate(entries, first)
+    ]
     head = f"INSERT INTO {tables.log} (term, log_index, size, data) SELECT term, ".encode()
     fence = f" WHERE id = 1 AND term = {term} FOR UPDATE".encode()
     if len(rows) == 1:  # the usual case, which needs no temporary table
-        return b"".join([head, rows[0], b" FROM ", tables.lead.encode(), fence])
-    joined = b" UNION ALL SELECT ".join(rows)
-    return b"".join([head, b"i, s, d FROM ", tables.lead.encode(), b" JOIN (SELECT ", joined, b") AS e", fence])
+        return b"".join([head, rows[0], b" FROM ", tables.leader.encode(), fence])
+    selects = b" UNION ALL SELECT ".join(rows)
+    return b"".join([head, b"i, s, d FROM ", tables.leader.encode(), b" JOIN (SELECT ", selects, b") AS e", fence])

@@ -114,8 +114,8 @@ def validate_address(address: str) -> str:
 def require_replaceable(
     peers: Iterable[PeerStatus],
     node_id: str,
-    absent_seconds: float = ABSENT_AFTER_SECONDS,
-    present_seconds: float = RESPONSIVE_WITHIN_SECONDS,
+    absent_after_seconds: float = ABSENT_AFTER_SECONDS,
+    responsive_within_seconds: float = RESPONSIVE_WITHIN_SECONDS,
 ) -> None:
     """Raise JoinRejected unless a voter may be removed to make way for a wiped node with the same ID.
 
@@ -123,12 +123,12 @@ def require_replaceable(
     have a quorum, or the removal could not be committed.
     """
     voters = {peer.node_id: peer for peer in peers if peer.is_voter}
-    old = voters.pop(node_id, None)
-    if old is None or old.silence_seconds < absent_seconds:
+    existing_voter = voters.pop(node_id, None)
+    if existing_voter is None or existing_voter.silence_seconds < absent_after_seconds:
         raise JoinRejected(
             "a voter with this node ID is in the cluster and responded recently; stop it or remove it first"
         )
-    if sum(peer.silence_seconds < present_seconds for peer in voters.values()) <= len(voters) // 2:
+    if sum(peer.silence_seconds < responsive_within_seconds for peer in voters.values()) <= len(voters) // 2:
         raise JoinRejected("a voter with this node ID is in the cluster, and there is no quorum without it")
 
 
@@ -160,7 +160,7 @@ class JoinChallenger:
     def __init__(self, join_key: SecretBytes) -> None:
         self._join_key = SecretBytes(join_key.reveal())
         self._salts: list[_Salt] = []
-        self._answered: dict[bytes, float] = {}
+        self._solved_challenges: dict[bytes, float] = {}
 
     def wipe(self) -> None:
         """Wipe the join key when the node is sealed. This invalidates outstanding challenges."""
@@ -171,30 +171,35 @@ class JoinChallenger:
         """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRejected."""
         validate_node_id(node_id)
         if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_PER_SALT_MAX:
-            fresh = random_bytes(_SALT_BYTES)
-            self._salts = [_Salt(fresh, AEAD(_derive_subkey(self._join_key, fresh, _CHALLENGE))), *self._salts[:1]]
+            new_salt = random_bytes(_SALT_BYTES)
+            self._salts = [
+                _Salt(new_salt, AEAD(_derive_subkey(self._join_key, new_salt, _CHALLENGE))),
+                *self._salts[:1],
+            ]
         current = self._salts[0]
-        plain = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_TTL_SECONDS])
-        return current.salt + current.aead.seal(plain, _CHALLENGE + current.salt)
+        plaintext = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_TTL_SECONDS])
+        return current.salt + current.aead.seal(plaintext, _CHALLENGE + current.salt)
 
     def verify_proof(self, challenge: bytes, proof: bytes, candidate: JoinCandidate, now: float) -> None:
         """Raise JoinRejected unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
         validate_node_id(candidate.node_id)
         validate_address(candidate.address)
-        opened = self._decrypt_own_challenge(challenge)
-        if opened is None:
+        decrypted = self._decrypt_own_challenge(challenge)
+        if decrypted is None:
             raise JoinRejected("the challenge has expired or was not issued by this node: request a new one")
-        nonce, node_id, end = opened
+        nonce, node_id, end = decrypted
         if not hmac.compare_digest(proof, _compute_proof(nonce, candidate)) or node_id != candidate.node_id:
             raise JoinRejected("the challenge response is invalid: the node has a different seal")
         if now >= end:
             raise JoinRejected("the challenge has expired: request a new one")
-        self._answered = {known: until for known, until in self._answered.items() if until > now}
-        if nonce in self._answered:
+        self._solved_challenges = {
+            solved_nonce: until for solved_nonce, until in self._solved_challenges.items() if until > now
+        }
+        if nonce in self._solved_challenges:
             raise JoinRejected("the challenge was already used: request a new one")
-        if len(self._answered) >= SOLVED_CHALLENGES_MAX:
+        if len(self._solved_challenges) >= SOLVED_CHALLENGES_MAX:
             raise JoinRejected("too many nodes join at once: try again in a minute")
-        self._answered[nonce] = end
+        self._solved_challenges[nonce] = end
 
     def seal_grant(
         self, challenge: bytes, candidate: JoinCandidate, credentials: NodeCredentials, members: Members

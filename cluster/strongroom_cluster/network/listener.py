@@ -33,11 +33,11 @@ class ClusterListener:
         port: int,
         protocols: Mapping[str, LinkFactory],
         credentials: NodeCredentials,
-        refusals: RejectionLog,
+        rejection_log: RejectionLog,
         handshake_seconds_max: float = HANDSHAKE_TIMEOUT_SECONDS,
     ) -> None:
         self.port = port
-        self.refusals = refusals
+        self.rejection_log = rejection_log
         self.protocols = protocols
         self._host = host
         self._handshake_seconds_max = handshake_seconds_max
@@ -59,10 +59,10 @@ class ClusterListener:
 
     async def close(self) -> None:
         """Stop accepting connections and cancel the handshakes in progress. Idempotent."""
-        listening, self._socket = self._socket, None
-        if listening is not None:
-            asyncio.get_running_loop().remove_reader(listening)
-            listening.close()
+        server_socket, self._socket = self._socket, None
+        if server_socket is not None:
+            asyncio.get_running_loop().remove_reader(server_socket)
+            server_socket.close()
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -72,85 +72,89 @@ class ClusterListener:
         if self._socket is not None:
             asyncio.get_running_loop().add_reader(self._socket, self._accept, self._socket)
 
-    def _start_task(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
-        """Run `work` as a task that `close` cancels."""
-        task = asyncio.ensure_future(work)
+    def _start_task(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
+        """Run `awaitable` as a task that `close` cancels."""
+        task = asyncio.ensure_future(awaitable)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def _accept(self, listening: socket.socket) -> None:
+    def _accept(self, server_socket: socket.socket) -> None:
         """Accept a connection. This is a callback, because a canceled task could leak the socket."""
         try:
-            call, address = listening.accept()
+            client_socket, address = server_socket.accept()
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return
         except OSError as error:  # probably out of file descriptors; the socket stays readable, so back off
-            self.refusals.report_rejection(f"cannot accept: {error}", "")
+            self.rejection_log.report_rejection(f"cannot accept: {error}", "")
             loop = asyncio.get_running_loop()
-            loop.remove_reader(listening)
+            loop.remove_reader(server_socket)
             loop.call_later(_ACCEPT_RETRY_SECONDS, self._listen)
             return
-        call.setblocking(False)
-        who = f"{address[0]}:{address[1]}"
+        client_socket.setblocking(False)
+        remote_address = f"{address[0]}:{address[1]}"
         handshakes = self._handshakes
-        is_crowded = handshakes[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or handshakes.total() >= HANDSHAKES_MAX
-        if is_crowded or len(self._open) >= CONNECTIONS_MAX:
-            call.close()
-            self.refusals.report_rejection("too many connections", who)
+        is_over_limit = handshakes[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or handshakes.total() >= HANDSHAKES_MAX
+        if is_over_limit or len(self._open) >= CONNECTIONS_MAX:
+            client_socket.close()
+            self.rejection_log.report_rejection("too many connections", remote_address)
             return
         handshakes[address[0]] += 1
-        newcomer = _ALPNDispatcher(self, who)
-        answering = self._start_task(self._perform_handshake(newcomer, call))
+        dispatcher = _ALPNDispatcher(self, remote_address)
+        handshake_task = self._start_task(self._perform_handshake(dispatcher, client_socket))
         # Clean up in a callback, because the task may be canceled before it starts.
-        answering.add_done_callback(lambda _: self._on_handshake_done(newcomer, call, address[0]))
+        handshake_task.add_done_callback(lambda _: self._on_handshake_done(dispatcher, client_socket, address[0]))
 
-    async def _perform_handshake(self, newcomer: "_ALPNDispatcher", call: socket.socket) -> None:
+    async def _perform_handshake(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
         try:
             async with asyncio.timeout(self._handshake_seconds_max):
-                await asyncio.get_running_loop().connect_accepted_socket(lambda: newcomer, call, ssl=self._context)
+                await asyncio.get_running_loop().connect_accepted_socket(
+                    lambda: dispatcher, client_socket, ssl=self._context
+                )
         except (OSError, TimeoutError) as error:
-            self.refusals.report_rejection(f"no handshake: {str(error) or 'timeout'}", newcomer.who)
+            self.rejection_log.report_rejection(f"no handshake: {str(error) or 'timeout'}", dispatcher.remote_address)
 
-    def _on_handshake_done(self, newcomer: "_ALPNDispatcher", call: socket.socket, host: str) -> None:
+    def _on_handshake_done(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
         if not self._handshakes[host]:
             del self._handshakes[host]
-        if not newcomer.is_introduced:
-            call.close()
+        if not dispatcher.is_dispatched:
+            client_socket.close()
 
-    # Called by newcomers
+    # Called by dispatchers
 
-    def register_connection(self, newcomer: "_ALPNDispatcher") -> None:
+    def register_connection(self, dispatcher: "_ALPNDispatcher") -> None:
         """Register an authenticated connection."""
-        self._open.add(newcomer)
+        self._open.add(dispatcher)
 
-    def unregister_connection(self, newcomer: "_ALPNDispatcher") -> None:
+    def unregister_connection(self, dispatcher: "_ALPNDispatcher") -> None:
         """Unregister a closed connection."""
-        self._open.discard(newcomer)
+        self._open.discard(dispatcher)
 
 
 class _ALPNDispatcher(asyncio.Protocol):
     """An authenticated connection that delegates all events to the protocol negotiated with ALPN."""
 
-    def __init__(self, owner: ClusterListener, who: str) -> None:
+    def __init__(self, owner: ClusterListener, remote_address: str) -> None:
         self._owner = owner
-        self.who = who
+        self.remote_address = remote_address
         self._link: asyncio.Protocol | None = None
-        self.is_introduced = False
+        self.is_dispatched = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Hand the connection to the protocol that was chosen."""
-        self.is_introduced = True
-        chosen = transport.get_extra_info("ssl_object").selected_alpn_protocol()
-        make_link = self._owner.protocols.get(chosen or "")
-        if make_link is None:
-            self._owner.refusals.report_rejection("the other side speaks another protocol or version", self.who)
+        self.is_dispatched = True
+        alpn_protocol = transport.get_extra_info("ssl_object").selected_alpn_protocol()
+        create_link = self._owner.protocols.get(alpn_protocol or "")
+        if create_link is None:
+            self._owner.rejection_log.report_rejection(
+                "the other side speaks another protocol or version", self.remote_address
+            )
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
         self._owner.register_connection(self)
-        self._link = make_link()
+        self._link = create_link()
         self._link.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
@@ -182,13 +186,13 @@ class _ALPNDispatcher(asyncio.Protocol):
 def bind_cluster_port(host: str, port: int) -> socket.socket:
     """Return a non-blocking listening socket. Raises OSError."""
     family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-    listening = socket.socket(family, kind, protocol)
+    server_socket = socket.socket(family, kind, protocol)
     try:
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listening.setblocking(False)
-        listening.bind(address)
-        listening.listen(_BACKLOG)
+        server_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        server_socket.setblocking(False)
+        server_socket.bind(address)
+        server_socket.listen(_BACKLOG)
     except OSError:
-        listening.close()
+        server_socket.close()
         raise
-    return listening
+    return server_socket

@@ -48,8 +48,8 @@ class PeerConnections:
         participant: StallParticipant,
     ) -> None:
         self.port = port
-        self.refusals = RejectionLog()
-        self.notices = NoticeReceiver(self._handle_notice, self.refusals)
+        self.rejection_log = RejectionLog()
+        self.notices = NoticeReceiver(self._handle_notice, self.rejection_log)
         self.reporter: ReporterSupervisor | None = None
         self._participant = participant
         self._host = host
@@ -61,8 +61,8 @@ class PeerConnections:
         self._incoming: ForwardReceiver | None = None
         self._outgoing: ForwardSender | None = None
         self._credentials: NodeCredentials | None = None
-        self._audible = asyncio.Event()
-        self._audible.set()
+        self._unmuted = asyncio.Event()
+        self._unmuted.set()
 
     @property
     def is_open(self) -> bool:
@@ -82,13 +82,13 @@ class PeerConnections:
     def open(self, receiver: TransportReceiver | None, credentials: NodeCredentials) -> None:
         """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
         self._credentials = credentials
-        self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.refusals)
+        self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.rejection_log)
         # The server's order decides, and a stall reporter also offers forwarding, for older nodes.
         protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.notices.create_link}
         protocols |= dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(CONSENSUS, self._transport.create_link)
-        listener = ClusterListener(self._host, self.port, protocols, credentials, self.refusals)
+        listener = ClusterListener(self._host, self.port, protocols, credentials, self.rejection_log)
         listener.start()
         self.port = listener.port
         self._listener = listener
@@ -96,7 +96,7 @@ class PeerConnections:
         self.reporter = ReporterSupervisor(self._participant, credentials)
         self.reporter.start()
         if self._transport is not None and receiver is not None:
-            self._transport.refusals = self.refusals
+            self._transport.rejection_log = self.rejection_log
             self._transport.start(receiver, credentials)
 
     def renew(self, credentials: NodeCredentials) -> None:
@@ -112,7 +112,7 @@ class PeerConnections:
             self.reporter.beat()
 
     def _handle_notice(self, peer: str, term: int) -> None:
-        if self._audible.is_set():
+        if self._unmuted.is_set():
             self._participant.on_peer_stalled(peer, term)
 
     def disconnect_non_members(self) -> None:
@@ -144,7 +144,7 @@ class PeerConnections:
         """Forward a request; see `ForwardSender.forward`."""
         if self._outgoing is None:
             raise ForwardRejected("this node is not participating in its cluster")
-        if not self._audible.is_set():
+        if not self._unmuted.is_set():
             raise ForwardRejected("this node is silent for a drill")
         return await self._outgoing.forward(peer, address, header, payload, timeout_seconds)
 
@@ -172,18 +172,18 @@ class PeerConnections:
         if self.reporter is not None:
             self.reporter.is_silent = is_silent
         if is_silent:
-            self._audible.clear()
+            self._unmuted.clear()
         else:
-            self._audible.set()
+            self._unmuted.set()
 
     async def _handle_forwarded(self, request: ForwardedRequest) -> ForwardedResponse:
-        await self._audible.wait()
+        await self._unmuted.wait()
         try:
             response = await self._handler(request)
         except ForwardRejected:
-            await self._audible.wait()
+            await self._unmuted.wait()
             raise
-        await self._audible.wait()
+        await self._unmuted.wait()
         return response
 
     async def close(self, grace_seconds: float = GRACE_SECONDS) -> None:

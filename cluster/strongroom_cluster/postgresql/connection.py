@@ -46,7 +46,7 @@ _SET: Final = (
 _DISK_FULL: Final = "53100"
 _READ_ONLY: Final = "25006"  # another server is now the primary
 # The errors of a connection that breaks during use. The driver does not always mark it as closed.
-_BROKEN: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, TimeoutError)
+_CONNECTION_ERRORS: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, TimeoutError)
 
 
 class PostgresqlConnection:
@@ -83,12 +83,12 @@ class PostgresqlConnection:
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
         except asyncpg.PostgresError as error:
-            is_over = self._connection.is_closed() or error.sqlstate == _READ_ONLY
-            if is_over or getattr(error, "severity_en", "ERROR") != "ERROR":
+            is_unusable = self._connection.is_closed() or error.sqlstate == _READ_ONLY
+            if is_unusable or getattr(error, "severity_en", "ERROR") != "ERROR":
                 self.terminate()
                 raise DatabaseUnreachable(f"{self.server}: {error}") from error
             raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
-        except _BROKEN as error:
+        except _CONNECTION_ERRORS as error:
             self.terminate()
             raise DatabaseUnreachable(f"{self.server} is unreachable: {str(error) or type(error).__name__}") from error
         except BaseException:
@@ -111,7 +111,7 @@ class PostgresqlConnection:
                 await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock)
                 if not await self._connection.fetch(find, *arguments):
                     await self._connection.execute(create)
-        except (asyncpg.PostgresError, *_BROKEN) as error:
+        except (asyncpg.PostgresError, *_CONNECTION_ERRORS) as error:
             self.terminate()
             error_type = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
             raise error_type(f"{self.server}: {str(error) or type(error).__name__}") from error
@@ -185,6 +185,6 @@ async def _log_in(
         raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - started_at:.0f} s") from error
     except asyncpg.TargetServerAttributeNotMatched as error:
         raise DatabaseUnreachable(f"{where} is read-only") from error
-    except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:
+    except (asyncpg.PostgresError, *_CONNECTION_ERRORS, ValueError) as error:
         raise DatabaseUnreachable(f"{where}: {error}") from error
     return PostgresqlConnection(connection, where)

@@ -52,25 +52,25 @@ class Statements:
     create: str
     find_schema: str
     prepare: str
-    twins: str
+    find_duplicates: str
     prove: str
-    look: str
-    look_and_prove: str
+    read_leader: str
+    read_leader_and_prove: str
     fetch: str
     fetch_and_prove: str
     upgrade_format: str
-    take: str
+    take_leadership: str
     append: str
     renew: str
     release: str
     raise_term: str
     find: str
     size: str
-    newest: str
+    find_latest_snapshot: str
     put_part: str
     get_part: str
-    keep_state: str
-    surplus: str
+    commit_snapshot: str
+    find_compactable_index: str
     drop_entries: str
     drop_states: str
     drop_parts: str
@@ -83,11 +83,12 @@ _CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
 )
-_LAST: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
-_SEEN: Final = (
+_LAST_INDEX: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
+_LEADER_ROW: Final = (
     "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS silence_seconds, "
     + _CONNECTED.format(row="l")
-    + f" AS is_connected, {_LAST} AS last_index, l.format, current_setting('synchronous_standby_names') AS standbys"
+    + f" AS is_connected, {_LAST_INDEX} AS last_index, l.format,"
+    + " current_setting('synchronous_standby_names') AS standbys"
 )
 _ENTRIES: Final = (
     "e.index, e.term AS entry_term, e.data FROM {lead} AS l"
@@ -120,23 +121,23 @@ _TEMPLATES: Final = Statements(
     ),
     prepare=(
         "SELECT l.history::text, l.format, "
-        + _LAST
+        + _LAST_INDEX
         + " AS last_index, coalesce((SELECT term FROM {log} WHERE index = $1),"
         " (SELECT max(term) FROM {states} WHERE index = $1)) AS term,"
         " current_setting('synchronous_standby_names') AS standbys,"
         f" pg_advisory_lock_shared({_FORMAT_CLASS << 32} + $4::int) AS format_lock,"
         f" pg_advisory_lock_shared({_NODE.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"
     ),
-    twins=(
+    find_duplicates=(
         "SELECT host((SELECT client_addr FROM pg_stat_get_activity(k.pid))) AS host"
         f" FROM {{lead}} AS l, ({_LOCKS}) AS k"
         f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE.format('$2::text')} & 4294967295"
     ),
     prove=f"SELECT {_PROOF}",
-    look=f"SELECT {_SEEN} FROM {{lead}} AS l",
-    look_and_prove=f"SELECT {_SEEN}, {_PROOF} AS proof FROM {{lead}} AS l",
-    fetch=f"SELECT {_SEEN}, {_ENTRIES}",
-    fetch_and_prove=f"SELECT {_SEEN}, (SELECT {_PROOF}) AS proof, {_ENTRIES}",
+    read_leader=f"SELECT {_LEADER_ROW} FROM {{lead}} AS l",
+    read_leader_and_prove=f"SELECT {_LEADER_ROW}, {_PROOF} AS proof FROM {{lead}} AS l",
+    fetch=f"SELECT {_LEADER_ROW}, {_ENTRIES}",
+    fetch_and_prove=f"SELECT {_LEADER_ROW}, (SELECT {_PROOF}) AS proof, {_ENTRIES}",
     # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
     # not known members but still follow the log.
     upgrade_format=(
@@ -148,7 +149,7 @@ _TEMPLATES: Final = Statements(
         f" WHERE k.pid = s.pid AND objsubid = 1 AND classid = {_FORMAT_CLASS} AND objid >= $2::int))"
         " RETURNING format"
     ),
-    take=(
+    take_leadership=(
         f"UPDATE {{lead}} AS l SET term = {_NEXT_TERM}, holder = $2, address = $3, {_OWN_SESSION}"
         f" WHERE term = $1 AND (holder = '' OR NOT {_CONNECTED.format(row='l')}"
         " OR abs(extract(epoch FROM clock_timestamp() - renewed)) > $4) RETURNING term"
@@ -165,17 +166,17 @@ _TEMPLATES: Final = Statements(
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered"
     ),
     size="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
-    newest="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
+    find_latest_snapshot="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
     put_part="INSERT INTO {state} VALUES ($1, $2, $3)",
     get_part="SELECT data FROM {state} WHERE id = $1 AND part = $2",
     # This updates the leader row, as an append does. The next leader therefore waits for it, and never deletes the
     # parts of a snapshot that is about to be committed.
-    keep_state=(
+    commit_snapshot=(
         "WITH held AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
         " INSERT INTO {states} SELECT $2, $3, $4, $5::int FROM held"
         " WHERE (SELECT count(*) FROM {state} WHERE id = $2) = $5::int RETURNING id"
     ),
-    surplus=(
+    find_compactable_index=(
         "SELECT coalesce(max(index), 0) FROM"
         " (SELECT index, sum(octet_length(data)) OVER (ORDER BY index DESC) AS since FROM {log}) AS l WHERE since > $1"
     ),

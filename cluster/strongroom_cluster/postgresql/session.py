@@ -82,22 +82,24 @@ class PostgresqlSession:
             )
         row = rows[0]
         if row["standbys"]:
-            await self._run_proving_query(self._sql.prove)
+            await self._run_verifying_query(self._sql.prove)
         return LogExtent(row["history"], row["last_index"], row["term"], row["format"])
 
     async def claim_node_id(self) -> str | None:
         """Look for the advisory lock of another process with this node's ID."""
-        twins = await self._query(self._sql.twins, self._context.process, self._node_id)
-        return (twins[0]["host"] or "") if twins else None
+        duplicates = await self._query(self._sql.find_duplicates, self._context.process, self._node_id)
+        return (duplicates[0]["host"] or "") if duplicates else None
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
         """Raise the format if the advisory locks show that all nodes read it."""
         return bool(await self._query(self._sql.upgrade_format, term, number, list(node_ids)))
 
-    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
+    async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
         """Read the leader row."""
         sql = self._sql
-        rows = await (self._read(sql.look, sql.look_and_prove) if proves else self._query(sql.look))
+        rows = await (
+            self._read(sql.read_leader, sql.read_leader_and_prove) if verify_primary else self._query(sql.read_leader)
+        )
         return _parse_leader_row(rows[0])
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
@@ -106,15 +108,15 @@ class PostgresqlSession:
         entries = [LogEntry(row["index"], row["entry_term"], row["data"]) for row in rows if row["index"] is not None]
         return _parse_leader_row(rows[0]), entries
 
-    async def _read(self, query: str, proving_query: str, *arguments: object) -> list[Any]:
-        """Run `query`, or `proving_query` if the server has synchronous standbys, which it may get at any time."""
+    async def _read(self, query: str, verifying_query: str, *arguments: object) -> list[Any]:
+        """Run `query`, or `verifying_query` if the server has synchronous standbys, which it may get at any time."""
         rows = [] if self._context.has_standbys else await self._query(query, *arguments)
         if not rows or rows[0]["standbys"]:
-            rows = await self._run_proving_query(proving_query, *arguments)
+            rows = await self._run_verifying_query(verifying_query, *arguments)
         self._context.has_standbys = bool(rows[0]["standbys"])
         return rows
 
-    async def _run_proving_query(self, query: str, *arguments: object) -> list[Any]:
+    async def _run_verifying_query(self, query: str, *arguments: object) -> list[Any]:
         try:
             return await self._query(query, *arguments)
         except DatabaseRejected as error:
@@ -127,7 +129,7 @@ class PostgresqlSession:
 
     async def take_leadership(self, term: int, address: str) -> int:
         """Start a term if leadership is free."""
-        rows = await self._query(self._sql.take, term, self._node_id, address, LEASE_SECONDS)
+        rows = await self._query(self._sql.take_leadership, term, self._node_id, address, LEASE_SECONDS)
         return int(rows[0]["term"]) if rows else 0
 
     async def raise_term(self, term: int) -> int:
@@ -157,7 +159,7 @@ class PostgresqlSession:
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
-        rows = await self._query(self._sql.newest)
+        rows = await self._query(self._sql.find_latest_snapshot)
         return StoredSnapshot(*rows[0]) if rows else None
 
     async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
@@ -171,11 +173,11 @@ class PostgresqlSession:
 
     async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
         """Commit a snapshot if all its parts exist."""
-        return bool(await self._query(self._sql.keep_state, term, *snapshot))
+        return bool(await self._query(self._sql.commit_snapshot, term, *snapshot))
 
-    async def find_surplus(self, size: int) -> int:
+    async def find_compactable_index(self, size: int) -> int:
         """Return the last index that is not among the latest `size` bytes of the log."""
-        return int((await self._query(self._sql.surplus, size))[0][0])
+        return int((await self._query(self._sql.find_compactable_index, size))[0][0])
 
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of entries."""
@@ -185,9 +187,9 @@ class PostgresqlSession:
         """Delete all snapshots except the latest."""
         await self._query(self._sql.drop_states, term)
 
-    async def delete_orphaned_parts(self, term: int, uploading: Collection[int]) -> bool:
+    async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of orphaned parts."""
-        return bool(await self._query(self._sql.drop_parts, term, _DELETE_PARTS_MAX, list(uploading)))
+        return bool(await self._query(self._sql.drop_parts, term, _DELETE_PARTS_MAX, list(active_uploads)))
 
 
 def _parse_leader_row(row: Any) -> LeaderRow:

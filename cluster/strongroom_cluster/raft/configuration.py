@@ -14,7 +14,7 @@ from strongroom_cluster.raft.replication.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 # A sentinel that no log contains, so that the next configuration is always adopted.
-_NOTHING_SEEN: Final = (-1, b"")
+_NO_CONFIGURATION: Final = (-1, b"")
 
 
 class ClusterConfiguration:
@@ -31,11 +31,11 @@ class ClusterConfiguration:
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
         self.outlook = DiskOutlook()
-        self.leaving: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
+        self.removed_peers: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
         self.quorum_recovery = context.quorum_recovery
-        self.disowned_by: set[str] = set()  # nodes reporting that this node is not a member
-        self._members_at = 0  # index of the current configuration entry
-        self._seen: tuple[int, bytes] | None = _NOTHING_SEEN  # the current configuration, as in the log
+        self.excluded_by: set[str] = set()  # nodes reporting that this node is not a member
+        self._members_index = 0  # index of the current configuration entry
+        self._encoded_members: tuple[int, bytes] | None = _NO_CONFIGURATION  # the current configuration, as in the log
 
     # This node
 
@@ -57,26 +57,26 @@ class ClusterConfiguration:
         outdated configuration. A peer therefore retracts its report by treating this node as a member, and a message
         from a leader retracts all reports.
         """
-        if not self.disowned_by:
+        if not self.excluded_by:
             return False
-        others = self.members.voters.keys() - {self._context.name}
-        return len(self.disowned_by & others) > len(others) // 2
+        other_voters = self.members.voters.keys() - {self._context.name}
+        return len(self.excluded_by & other_voters) > len(other_voters) // 2
 
     def record_not_member(self, peer: str) -> None:
         """Record a peer's report that this node is not a member."""
         was_excluded = self.is_excluded
         if peer in self.members.voters:
-            self.disowned_by.add(peer)
+            self.excluded_by.add(peer)
         if self.is_excluded and not was_excluded:
-            self._context.events.log(RaftEvent.EXCLUDED, reported_by=",".join(sorted(self.disowned_by)))
+            self._context.events.log(RaftEvent.EXCLUDED, reported_by=",".join(sorted(self.excluded_by)))
 
     def record_still_member(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
         was_excluded = self.is_excluded
         if is_leader:
-            self.disowned_by.clear()
+            self.excluded_by.clear()
         else:
-            self.disowned_by.discard(peer)
+            self.excluded_by.discard(peer)
         if was_excluded and not self.is_excluded:
             self._context.events.log(RaftEvent.INCLUDED, reported_by=peer)
 
@@ -85,32 +85,32 @@ class ClusterConfiguration:
     def adopt_latest(self) -> None:
         """Adopt the latest configuration in the log, or the state machine's if the log has none."""
         latest = self._context.journal.latest_members
-        if latest == self._seen:
+        if latest == self._encoded_members:
             return
-        self._seen = latest
-        self._members_at, stored = (0, self._context.machine.members()) if latest is None else latest
+        self._encoded_members = latest
+        self._members_index, stored = (0, self._context.machine.members()) if latest is None else latest
         members = Members() if stored is None else decode_members(stored)
         if self.quorum_recovery is not None and not self.quorum_recovery.is_superseded_by(members):
-            self._members_at, members = 0, self.quorum_recovery.members
+            self._members_index, members = 0, self.quorum_recovery.members
         if self._raft.is_leader:
             # Keep replicating to a removed node until it has its removal entry. Otherwise it would wait for a leader
             # that no longer contacts it.
             deadline = now() + self._context.timings.commit_seconds_max
             for name in set(self.progress) & set(self.members.addresses) - set(members.addresses):
-                self.leaving[name] = (self.members.addresses[name], deadline)
+                self.removed_peers[name] = (self.members.addresses[name], deadline)
         for name in set(members.addresses) - set(self.members.addresses):
             self._reset_peer(name)  # it may return with an empty log, so its old match index must not count
         if members != self.members:
             voters, learners = (",".join(sorted(names)) for names in (members.voters, members.learners))
             self._context.events.log(
-                RaftEvent.MEMBERS, index=self._members_at, voters=voters, learners=learners, format=members.format
+                RaftEvent.MEMBERS, index=self._members_index, voters=voters, learners=learners, format=members.format
             )
         self.members = members
         self._update_peers()
 
     def force_adopt_latest(self) -> None:
         """Adopt the configuration even if the log is unchanged, because the state machine's may differ."""
-        self._seen = _NOTHING_SEEN
+        self._encoded_members = _NO_CONFIGURATION
         self.adopt_latest()
 
     def discard_unwritten(self) -> None:
@@ -175,8 +175,8 @@ class ClusterConfiguration:
         statuses = [PeerStatus(self._context.name, self.is_voter, raft.is_leader, 0.0, last_index)]
         for name, peer in self.progress.items() if raft.is_leader else ():
             if name in members:
-                silence = current_time - raft.get_last_response_time(name, current_time)
-                statuses.append(PeerStatus(name, name in members.voters, False, silence, peer.acked))
+                silence_seconds = current_time - raft.get_last_response_time(name, current_time)
+                statuses.append(PeerStatus(name, name in members.voters, False, silence_seconds, peer.acked))
         return statuses
 
     def begin_term(self) -> None:
@@ -191,27 +191,27 @@ class ClusterConfiguration:
         Otherwise it could be the only node with that entry. It would not campaign, and it would deny its vote to every
         candidate because its own log is more up-to-date.
         """
-        return peer not in self.leaving or self._raft.commit_index >= self._members_at
+        return peer not in self.removed_peers or self._raft.commit_index >= self._members_index
 
     def release_removed_peers(self, current_time: float) -> None:
         """Disconnect from removed nodes that have received their removal or can no longer receive it."""
-        gone = {
+        released_peers = {
             name
-            for name, (_, deadline) in self.leaving.items()
-            if not self._raft.is_leader or deadline <= current_time or self.progress[name].acked >= self._members_at
+            for name, (_, deadline) in self.removed_peers.items()
+            if not self._raft.is_leader or deadline <= current_time or self.progress[name].acked >= self._members_index
         }
-        if gone:
-            self.leaving = {name: left for name, left in self.leaving.items() if name not in gone}
+        if released_peers:
+            self.removed_peers = {name: left for name, left in self.removed_peers.items() if name not in released_peers}
             self._update_peers()
 
     def update_disk_outlook(self) -> None:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
-        others = [progress[name].room for name in voters if name in self.connected and name in progress]
-        self.outlook = assess_outlook(len(voters), self._context.space.room, others)
+        peer_statuses = [progress[name].disk_status for name in voters if name in self.connected and name in progress]
+        self.outlook = assess_outlook(len(voters), self._context.space.disk_status, peer_statuses)
 
     def _reset_peer(self, name: str) -> None:
-        self.leaving.pop(name, None)
+        self.removed_peers.pop(name, None)
         self._raft.reset_match_index(name)
         progress = self.progress.pop(name, None)
         if progress is not None:
@@ -219,11 +219,11 @@ class ClusterConfiguration:
 
     def _update_peers(self) -> None:
         """Connect to the members, and to removed nodes that have not yet received their removal."""
-        leaving = {name: address for name, (address, _) in self.leaving.items() if name not in self.members}
-        addresses = {**self.members.addresses, **leaving}
+        removed_peers = {name: address for name, (address, _) in self.removed_peers.items() if name not in self.members}
+        addresses = {**self.members.addresses, **removed_peers}
         addresses.pop(self._context.name, None)
-        for gone in set(self.progress) - set(addresses):
-            self.progress.pop(gone).end_snapshot()
+        for former_peer in set(self.progress) - set(addresses):
+            self.progress.pop(former_peer).end_snapshot()
         for name in sorted(addresses):
             self.progress.setdefault(name, FollowerProgress(self._context.journal.last_index + 1))
         voters = set(self.members.voters) - {self._context.name}

@@ -48,8 +48,8 @@ class SnapshotWriter(Protocol):
         """Accept the next chunk and call `stored` once it is written or the write has failed."""
         ...
 
-    def finish(self, done: Callable[[BaseException | None], None]) -> None:
-        """Verify and sync the snapshot, then call `done`, possibly later, with None if it can be installed."""
+    def finish(self, on_done: Callable[[BaseException | None], None]) -> None:
+        """Verify and sync the snapshot, then call `on_done`, possibly later, with None if it can be installed."""
         ...
 
     def install(self) -> None:
@@ -186,7 +186,7 @@ class RaftContext:
     random: Callable[[], float]
     space: DiskSpace = field(default_factory=DiskSpace)
     stats: RaftStats = field(default_factory=RaftStats)
-    pace: SyncSpeed = field(default_factory=SyncSpeed)
+    sync_speed: SyncSpeed = field(default_factory=SyncSpeed)
     quorum_recovery: QuorumRecovery | None = None
     on_recovery_completed: Callable[[], None] = lambda: None
     corrections: Corrections = ALL_CORRECTIONS

@@ -47,33 +47,33 @@ class RaftCore:
         self.wake = wake
         self.failure: BaseException | None = None
         self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
-        self.owed = owed = DeferredAck()
+        self.deferred_ack = deferred_ack = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
         self.configuration = members = ClusterConfiguration(context, raft)
         self.disks = DiskMonitor(context, raft, members)
         self.transfer = LeadershipTransfer(context, raft, members)
-        self.elections = Elections(context, raft, members, self.transfer, owed)
+        self.elections = Elections(context, raft, members, self.transfer, deferred_ack)
         self.stalls = StallTolerance(context, raft, self.elections)
         self.catchup = SnapshotCatchup(context, raft, members, self)
         self.restoration = RestoreCoordinator(context, raft, members, self)
         self.followers = LeaderReplication(
             context, raft, members, disks=self.disks, catchup=self.catchup, restoration=self.restoration
         )
-        self.following = FollowerReplication(
+        self.follower = FollowerReplication(
             context,
             raft,
             members,
             elections=self.elections,
             restoration=self.restoration,
             reads=follower_reads,
-            owed=owed,
+            deferred_ack=deferred_ack,
         )
         self.reads = ReadIndexProtocol(
             context,
             raft,
             members,
             followers=self.followers,
-            following=self.following,
+            follower=self.follower,
             follower_reads=follower_reads,
             wake=wake,
         )
@@ -95,22 +95,22 @@ class RaftCore:
     @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
-        is_staying = self.transfer.successor is None and self.failure is None
-        return self.raft.is_established_leader and is_staying and not self.journal.restores
+        remains_leader = self.transfer.successor is None and self.failure is None
+        return self.raft.is_established_leader and remains_leader and not self.journal.restores
 
     @property
     def lacks_space(self) -> bool:
         """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
-        is_short = self.configuration.outlook.is_short or self.entries.undecided > self.raft.applied_index
+        is_short = self.configuration.outlook.lacks_space or self.entries.undecided > self.raft.applied_index
         return is_short and self.raft.is_leader
 
-    def propose(self, command: bytes, settled: RestoreCallback) -> int:
+    def propose(self, command: bytes, on_settled: RestoreCallback) -> int:
         """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
         self._require_proposable()
         self.stats.proposed += 1
-        return self.entries.append(bytes([KIND_COMMAND]) + command, settled)
+        return self.entries.append(bytes([KIND_COMMAND]) + command, on_settled)
 
-    def change_members(self, members: Members, settled: RestoreCallback) -> int:
+    def change_members(self, members: Members, on_settled: RestoreCallback) -> int:
         """Append a configuration, which takes effect immediately.
 
         Raises MembershipChangeRejected or ProposalRejected.
@@ -121,19 +121,19 @@ class RaftCore:
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
             raise ProposalRejected("the leader must transfer leadership before it is removed")
-        index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), settled)
+        index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), on_settled)
         self.configuration.adopt_latest()
         return index
 
-    def append(self, data: bytes, settled: RestoreCallback) -> int:
+    def append(self, data: bytes, on_settled: RestoreCallback) -> int:
         """Append an entry of any kind and return its index. The caller must check `may_propose`."""
-        return self.entries.append(data, settled)
+        return self.entries.append(data, on_settled)
 
     def _require_proposable(self) -> None:
         if not self.may_propose:
             raise ProposalRejected("this node is not the leader")
         if self.lacks_space:
-            where = "on too many nodes of the cluster" if self.space.room is DiskStatus.PLENTY else "on this node"
+            where = "on too many nodes of the cluster" if self.space.disk_status is DiskStatus.OK else "on this node"
             raise ProposalDiskFull(f"no space left {where}")
 
     def abandon_proposal(self, index: int) -> None:
@@ -183,9 +183,9 @@ class RaftCore:
 
         Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRejected.
         """
-        chosen = self.transfer.begin(target, reason)
+        successor = self.transfer.begin(target, reason)
         self.wake()
-        return chosen
+        return successor
 
     # Participation
 
@@ -206,7 +206,7 @@ class RaftCore:
 
     def on_unreachable(self, peer: str, address: str, reason: str) -> None:
         """Log that a peer has been unreachable for a while."""
-        self.events.log(RaftEvent.UNREACHED, peer=peer, address=address, reason=reason)
+        self.events.log(RaftEvent.UNREACHABLE, peer=peer, address=address, reason=reason)
 
     def withdraw(self) -> None:
         """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
@@ -220,7 +220,7 @@ class RaftCore:
 
     def rejoin(self) -> None:
         """Rejoin as after a restart: wait an election timeout for a leader before campaigning."""
-        self.configuration.disowned_by.clear()
+        self.configuration.excluded_by.clear()
         self.elections.record_leader_contact()
         self.raft.resign()
         self.elections.campaign_if_alone()
@@ -244,7 +244,7 @@ class RaftCore:
             self.stalls.excuse_own_stall()
             self.elections.campaign_if_due()
             current_time = now()
-            if self.configuration.leaving:
+            if self.configuration.removed_peers:
                 self.configuration.release_removed_peers(current_time)
             self.reads.fail_stale_role_reads()
             if self.raft.is_leader:
@@ -254,8 +254,8 @@ class RaftCore:
                 self.reads.send_requests(current_time)
             self.reads.expire(current_time)
             self.restoration.pump(current_time)
-            behind = min(self.raft.commit_index, self.journal.durable_index)
-            if self.raft.applied_index < behind and self.space.may_try(DiskConsumer.STORE, current_time):
+            applicable_index = min(self.raft.commit_index, self.journal.durable_index)
+            if self.raft.applied_index < applicable_index and self.space.may_try(DiskConsumer.STORE, current_time):
                 self.wake()
 
     def _run_leader_duties(self, current_time: float) -> None:
@@ -290,7 +290,7 @@ class RaftCore:
         with FailStop(self.fail):
             self.journal.mark_written()
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
-            self.following.send_deferred_ack()
+            self.follower.send_deferred_ack()
             self.catchup.install_if_ready()
             self.wake()
 
@@ -305,7 +305,7 @@ class RaftCore:
         self.raft.applied_index = self.raft.commit_index = index
         self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=False)
         self.disks.record_write_result(DiskConsumer.STORE, is_full=False)
-        self.owed.drop()
+        self.deferred_ack.drop()
         # It is unknown whether the snapshot includes these proposals. They will time out with an unknown outcome.
         self.entries.pending.clear()
         self.configuration.end_quorum_recovery()
@@ -320,7 +320,7 @@ class RaftCore:
         if self.failure is not None or peer == self.name:
             return
         with FailStop(self.fail):
-            if self.configuration.disowned_by and type(message) is not wire.NotMember:
+            if self.configuration.excluded_by and type(message) is not wire.NotMember:
                 self.configuration.record_still_member(
                     peer, is_leader=isinstance(message, wire.AppendEntries | wire.SnapshotPart)
                 )
@@ -333,7 +333,7 @@ class RaftCore:
     def _dispatch_message(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
         match message:
             case wire.AppendEntries():
-                self.following.on_append(peer, message)
+                self.follower.on_append(peer, message)
             case wire.AppendResponse() if message.term > self.raft.term:
                 if peer in self.configuration.members:
                     self.elections.enter_term(message.term)
@@ -351,7 +351,7 @@ class RaftCore:
                 if self.configuration.is_voter and not self.space.is_full:
                     self.raft.handle_timeout_now(peer, message.term)
             case wire.SnapshotPart():
-                if self.following.accept_leader(peer, message.term, message.round):
+                if self.follower.accept_leader(peer, message.term, message.round):
                     self.catchup.on_part(peer, message)
             case wire.SnapshotAck():
                 self.followers.on_snapshot_ack(peer, message)
@@ -395,7 +395,7 @@ class _CallbackDispatcher:
         """Reset the leader's state: acks from earlier terms are not valid in this one."""
         core = self._core
         core.configuration.begin_term()
-        core.owed.drop()
+        core.deferred_ack.drop()
         core.transfer.end()
         core.followers.begin_term()
         core.entries.undecided = 0

@@ -35,15 +35,15 @@ class Elections:
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
         transfer: LeadershipTransfer,
-        owed: DeferredAck,
+        deferred_ack: DeferredAck,
     ) -> None:
         self._context = context
         self._raft = raft
         self._configuration = configuration
         self._transfer = transfer
-        self._owed = owed
-        self._why_lost = REASON_NO_QUORUM
-        self._leader_heard = self._led_from = self._led_until = now()
+        self._deferred_ack = deferred_ack
+        self._step_down_reason = REASON_NO_QUORUM
+        self._leader_contact_at = self._leader_since = self._leader_until = now()
         self._is_leader_lost = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
         self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
@@ -55,7 +55,7 @@ class Elections:
 
     def record_leader_contact(self) -> None:
         """Record contact with the leader of the current term."""
-        self._leader_heard = now()
+        self._leader_contact_at = now()
         self._is_leader_lost = False
         self._cancel_pre_vote()
 
@@ -65,8 +65,8 @@ class Elections:
         A leader that other nodes still hear from is safe, because they deny the pre-vote.
         """
         self._is_leader_lost = True
-        pause = self._context.timings.compute_lost_leader_delay(self._context.random())
-        self._raft.election_deadline = min(self._raft.election_deadline, now() + pause)
+        delay = self._context.timings.compute_lost_leader_delay(self._context.random())
+        self._raft.election_deadline = min(self._raft.election_deadline, now() + delay)
 
     def on_leader_stalled(self, peer: str) -> bool:
         """Count a stall notice as a heartbeat if `peer` is the leader and connected. Return whether it counted."""
@@ -89,22 +89,22 @@ class Elections:
 
     @property
     def _is_leader_fresh(self) -> bool:
-        is_recent = now() - self._leader_heard < self._context.timings.election_seconds_min
+        is_recent = now() - self._leader_contact_at < self._context.timings.election_seconds_min
         return self._raft.is_leader or (is_recent and not self._is_leader_lost)
 
     @property
     def _leaderless_seconds(self) -> float:
         """Return the time since this node last heard from a leader or was leader itself."""
-        return now() - max(self._leader_heard, self._led_until)
+        return now() - max(self._leader_contact_at, self._leader_until)
 
     def enter_term(self, term: int) -> bool:
         """Become a follower in a newer term and return whether the term was persisted.
 
         If the disk is full, the term is not adopted. A leader steps down anyway, because other nodes are in that term.
         """
-        self._owed.drop()
+        self._deferred_ack.drop()
         self._cancel_pre_vote()
-        self._why_lost = REASON_TRANSFERRED if self._transfer.successor is not None else REASON_NEWER_TERM
+        self._step_down_reason = REASON_TRANSFERRED if self._transfer.successor is not None else REASON_NEWER_TERM
         try:
             if now() >= self._unsaved_until:
                 self._raft.become_follower(term)
@@ -117,7 +117,7 @@ class Elections:
 
     def step_down(self, reason: str) -> None:
         """Step down without changing the term."""
-        self._why_lost = reason
+        self._step_down_reason = reason
         self._raft.resign()
 
     # Campaigning
@@ -163,9 +163,9 @@ class Elections:
         """Start a pre-vote. Responses count until the next election timeout."""
         context, term = self._context, self._raft.term
         context.stats.heartbeats_missed += 1
-        others = self._configuration.members.voters.keys() - {context.name}
+        other_voters = self._configuration.members.voters.keys() - {context.name}
         context.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
-        context.events.log(RaftEvent.PRE_VOTE_REQUESTED, term=term + 1, peers=",".join(sorted(others)))
+        context.events.log(RaftEvent.PRE_VOTE_REQUESTED, term=term + 1, peers=",".join(sorted(other_voters)))
         self._raft.reset_election_timer()
         self._pre_votes = set()
         request = wire.PreVoteRequest(term + 1, context.journal.last_index, context.journal.last_term)
@@ -235,8 +235,8 @@ class Elections:
         if (is_in_pre_vote and self._context.name < peer) or self._raft.is_successor:
             return
         self._cancel_pre_vote()
-        pause = self._context.timings.compute_pre_vote_delay(self._context.random())
-        self._raft.election_deadline = now() + pause
+        delay = self._context.timings.compute_pre_vote_delay(self._context.random())
+        self._raft.election_deadline = now() + delay
 
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
         """Handle a RequestVote. pysyncobj decides based on the term and the log."""
@@ -244,10 +244,10 @@ class Elections:
             return
         is_newer = message.term > self._raft.term
         if is_newer:
-            self._owed.drop()
+            self._deferred_ack.drop()
         self._configuration.discard_unwritten()
         if is_newer:
-            self._why_lost = REASON_TRANSFERRED if message.is_transfer else REASON_NEWER_TERM
+            self._step_down_reason = REASON_TRANSFERRED if message.is_transfer else REASON_NEWER_TERM
         try:
             self._raft.handle_vote_request(peer, message.term, message.last_index, message.last_term)
         except JournalFull as error:
@@ -257,7 +257,7 @@ class Elections:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._unsaved_until <= now():
             self._unsaved_until = now() + RETRY_SECONDS
-            self._context.events.log(RaftEvent.UNSAVED, term=self._raft.term, reason=str(error))
+            self._context.events.log(RaftEvent.VOTE_NOT_SAVED, term=self._raft.term, reason=str(error))
 
     # Callbacks that pysyncobj invokes
 
@@ -282,15 +282,15 @@ class Elections:
         votes = ",".join(sorted({self._context.name, *self._votes}))
         self._context.events.log(RaftEvent.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
         self._context.stats.elections_won += 1
-        self._led_from = now()
-        self._why_lost = REASON_NO_QUORUM
+        self._leader_since = now()
+        self._step_down_reason = REASON_NO_QUORUM
 
     def on_lost_leadership(self) -> None:
         """Record that this node lost leadership, and log the reason."""
         self._transfer.on_lost_leadership()
-        self._led_until = now()
+        self._leader_until = now()
         stats = self._context.stats
-        stats.leadership_seconds.observe(self._led_until - self._led_from)
-        stats.quorums_lost += self._why_lost is REASON_NO_QUORUM
-        self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._why_lost)
-        self._why_lost = REASON_NO_QUORUM
+        stats.leadership_seconds.observe(self._leader_until - self._leader_since)
+        stats.quorums_lost += self._step_down_reason is REASON_NO_QUORUM
+        self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._step_down_reason)
+        self._step_down_reason = REASON_NO_QUORUM

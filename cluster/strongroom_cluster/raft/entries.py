@@ -22,7 +22,7 @@ _APPLY_BATCH_ENTRIES: Final = 64
 
 class _Pending(NamedTuple):
     term: int
-    settled: RestoreCallback
+    on_settled: RestoreCallback
 
 
 class EntryPipeline:
@@ -55,12 +55,12 @@ class EntryPipeline:
         self.pending: dict[int, _Pending] = {}
         self.undecided = 0
 
-    def append(self, data: bytes, settled: RestoreCallback) -> int:
+    def append(self, data: bytes, on_settled: RestoreCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
         journal, term = self._context.journal, self._raft.term
         index = journal.last_index + 1
         journal.add(data, index, term)
-        self.pending[index] = _Pending(term, settled)
+        self.pending[index] = _Pending(term, on_settled)
         self._wake()
         return index
 
@@ -83,7 +83,7 @@ class EntryPipeline:
                 break  # retried later; no subsequent entry is applied before it
             pending = self.pending.pop(index, None)
             if pending is not None:
-                pending.settled(index if pending.term == term else None)
+                pending.on_settled(index if pending.term == term else None)
         if raft.applied_index >= first:
             self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - started_at)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
@@ -120,4 +120,4 @@ class EntryPipeline:
     def _reject_overwritten(self) -> None:
         """Reject proposals from earlier terms that are pending after this term's first entry: they were overwritten."""
         for index in [index for index, pending in self.pending.items() if pending.term < self._raft.term]:
-            self.pending.pop(index).settled(None)
+            self.pending.pop(index).on_settled(None)

@@ -23,15 +23,15 @@ class RaftEvent(StrEnum):
     PRE_VOTE_REJECTED = "pre-vote rejected"
     ELECTION = "election started"
     VOTE = "vote granted"
-    UNSAVED = "term and vote not saved"
+    VOTE_NOT_SAVED = "term and vote not saved"
     ELECTED = "elected leader"
-    FOLLOWS = "following leader"
-    HANDS_OVER = "leadership transfer started"
-    NOT_HANDED_OVER = "leadership transfer failed"
+    FOLLOWING_LEADER = "following leader"
+    TRANSFER_STARTED = "leadership transfer started"
+    TRANSFER_FAILED = "leadership transfer failed"
     STEPPED_DOWN = "stepped down"
     CONNECTED = "peer connected"
     DISCONNECTED = "peer disconnected"
-    UNREACHED = "peer unreachable"
+    UNREACHABLE = "peer unreachable"
     CONFLICT = "log conflict truncated"
     MEMBERS = "members changed"
     SNAPSHOT_STARTED = "snapshot transfer started"
@@ -44,7 +44,7 @@ class RaftEvent(StrEnum):
     DISK_LOW = "disk nearly full"
     DISK_FULL = "disk full"
     DISK_SPACE = "disk has space again"
-    PEER_ROOM = "peer disk space changed"
+    PEER_DISK_STATUS = "peer disk space changed"
     EXCLUDED = "peers report that this node was removed"
     INCLUDED = "peer reports that this node is a member again"
     STOPPED = "consensus stopped"
@@ -53,7 +53,7 @@ class RaftEvent(StrEnum):
 class EventSpec(NamedTuple):
     """An event's description, its minimum interval per peer, and its log level."""
 
-    meaning: str
+    description: str
     seconds: float = 0.0
     level: str = "info"
 
@@ -63,7 +63,7 @@ _LEADERLESS_SECONDS: Final = 10.0
 # Minimum interval per peer for a flapping connection.
 _FLAPPING_SECONDS: Final = 5.0
 # A machine may be down for days.
-_UNREACHED_SECONDS: Final = 60.0
+_UNREACHABLE_SECONDS: Final = 60.0
 
 EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.NO_LEADER: EventSpec(
@@ -78,17 +78,17 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
         "This node is a candidate, after a successful pre-vote or a leadership transfer", 1.0
     ),
     RaftEvent.VOTE: EventSpec("This node voted for the peer in the given term"),
-    RaftEvent.UNSAVED: EventSpec(
+    RaftEvent.VOTE_NOT_SAVED: EventSpec(
         "The disk has no space to store the term and the vote, so no vote is cast", 0.0, "warning"
     ),
     RaftEvent.ELECTED: EventSpec("This node is the leader, the given milliseconds after its last contact with one"),
-    RaftEvent.FOLLOWS: EventSpec("This node follows the given leader in the given term"),
-    RaftEvent.HANDS_OVER: EventSpec("This node is transferring leadership to the peer, for the given reason"),
-    RaftEvent.NOT_HANDED_OVER: EventSpec("The leadership transfer failed or timed out", 0.0, "warning"),
+    RaftEvent.FOLLOWING_LEADER: EventSpec("This node follows the given leader in the given term"),
+    RaftEvent.TRANSFER_STARTED: EventSpec("This node is transferring leadership to the peer, for the given reason"),
+    RaftEvent.TRANSFER_FAILED: EventSpec("The leadership transfer failed or timed out", 0.0, "warning"),
     RaftEvent.STEPPED_DOWN: EventSpec("This node is no longer the leader, for the given reason"),
     RaftEvent.CONNECTED: EventSpec("This node can send messages to the peer", _FLAPPING_SECONDS),
     RaftEvent.DISCONNECTED: EventSpec("This node can no longer send messages to the peer", _FLAPPING_SECONDS),
-    RaftEvent.UNREACHED: EventSpec("The peer has been unreachable for five seconds", _UNREACHED_SECONDS, "warning"),
+    RaftEvent.UNREACHABLE: EventSpec("The peer has been unreachable for five seconds", _UNREACHABLE_SECONDS, "warning"),
     RaftEvent.CONFLICT: EventSpec("The leader's entries replaced uncommitted local entries"),
     RaftEvent.MEMBERS: EventSpec("The cluster now has the given voters and learners"),
     RaftEvent.SNAPSHOT_STARTED: EventSpec(
@@ -107,14 +107,14 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
         "The journal or the store cannot grow, so this node waits for space", 0.0, "warning"
     ),
     RaftEvent.DISK_SPACE: EventSpec("This node can write again"),
-    RaftEvent.PEER_ROOM: EventSpec("The peer's free space changed: plenty, low or none", _FLAPPING_SECONDS),
+    RaftEvent.PEER_DISK_STATUS: EventSpec("The peer's free space changed: plenty, low or none", _FLAPPING_SECONDS),
     RaftEvent.EXCLUDED: EventSpec("This node was removed while it was down", 0.0, "warning"),
     RaftEvent.INCLUDED: EventSpec("This node is a member again"),
     RaftEvent.STOPPED: EventSpec("Raft stopped after a failure that left this node's state unreliable", 0.0, "error"),
 }
 
 # A new leader resets the rate limit of these events, ready for the next failover.
-_OF_A_FAILOVER: Final = frozenset({
+_FAILOVER_EVENTS: Final = frozenset({
     RaftEvent.NO_LEADER, RaftEvent.PRE_VOTE_REQUESTED, RaftEvent.PRE_VOTE_GRANTED, RaftEvent.PRE_VOTE_REJECTED,
     RaftEvent.ELECTION })  # fmt: skip
 
@@ -126,27 +126,27 @@ class RaftEventLogger:
         self._node = node
         self._now = now
         self._last: dict[tuple[RaftEvent, str], float] = {}
-        self._left_out: dict[tuple[RaftEvent, str], int] = {}
+        self._suppressed_counts: dict[tuple[RaftEvent, str], int] = {}
 
     def log(self, event: RaftEvent, **fields: Any) -> None:
         """Log an event, unless it was recently logged for the same peer."""
         entry = EVENTS[event]
         if entry.seconds and not self._is_due(event, str(fields.get("peer", "")), entry.seconds, fields):
             return
-        if event in {RaftEvent.ELECTED, RaftEvent.FOLLOWS}:
-            for key in [key for key in self._last if key[0] in _OF_A_FAILOVER]:
+        if event in {RaftEvent.ELECTED, RaftEvent.FOLLOWING_LEADER}:
+            for key in [key for key in self._last if key[0] in _FAILOVER_EVENTS]:
                 del self._last[key]
-                self._left_out.pop(key, None)
+                self._suppressed_counts.pop(key, None)
         getattr(_log, entry.level)(event.value, node=self._node, **fields)
 
     def _is_due(self, event: RaftEvent, peer: str, seconds: float, fields: dict[str, Any]) -> bool:
         key, current_time = (event, peer), self._now()
         last = self._last.get(key)
         if last is not None and current_time - last < seconds:
-            self._left_out[key] = self._left_out.get(key, 0) + 1
+            self._suppressed_counts[key] = self._suppressed_counts.get(key, 0) + 1
             return False
         self._last[key] = current_time
-        left_out = self._left_out.pop(key, 0)
-        if left_out:
-            fields["suppressed"] = left_out
+        suppressed_count = self._suppressed_counts.pop(key, 0)
+        if suppressed_count:
+            fields["suppressed"] = suppressed_count
         return True

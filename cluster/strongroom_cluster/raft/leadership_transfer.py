@@ -27,16 +27,18 @@ class LeadershipTransfer:
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # A leader that is short of disk space needs a successor with plenty.
-        worst = DiskStatus.LOW if self._context.space.room is DiskStatus.PLENTY else DiskStatus.PLENTY
-        able = sorted(name for name, peer in voters.items() if name in connected and peer.room <= worst)
-        candidates = [name for name in able if target in {None, name}]
+        worst_status = DiskStatus.LOW if self._context.space.disk_status is DiskStatus.OK else DiskStatus.OK
+        eligible = sorted(
+            name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_status
+        )
+        candidates = [name for name in eligible if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no voter is connected that could take over and has space")
-        chosen = max(candidates, key=lambda name: voters[name].acked)
-        self._context.events.log(RaftEvent.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
-        self.successor = chosen
+        successor = max(candidates, key=lambda name: voters[name].acked)
+        self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
+        self.successor = successor
         self._started_at = now()
-        return chosen
+        return successor
 
     def send_timeout_now_if_ready(self, current_time: float) -> None:
         """Send TimeoutNow once the target has the entire log.
@@ -50,7 +52,7 @@ class LeadershipTransfer:
         deadline = self._started_at + self._context.timings.transfer_seconds_max
         if progress is None or progress.is_full or current_time >= deadline:
             self.successor = None
-            self._context.events.log(RaftEvent.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
+            self._context.events.log(RaftEvent.TRANSFER_FAILED, peer=successor, term=self._raft.term)
         elif progress.acked == self._context.journal.last_index:
             self._context.network.send(successor, wire.TimeoutNow(self._raft.term))
 

@@ -50,11 +50,11 @@ class RaftLog(NotifyingLog):
         self._is_woken = False
         self._is_running = False
         self._loop: asyncio.AbstractEventLoop
-        self._ticking: asyncio.TimerHandle | None = None
+        self._tick_handle: asyncio.TimerHandle | None = None
         self.stats = context.stats
         self.core = RaftCore(context, self._wake)
         self._proposals = InFlightProposals(context, self.core)
-        self._questions = ReadIndexBatcher(context, self.core)
+        self._read_batcher = ReadIndexBatcher(context, self.core)
         self._writer = JournalWriter(context, self.core)
 
     # The `OrderedLog` interface
@@ -152,26 +152,26 @@ class RaftLog(NotifyingLog):
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_seconds_max`."""
-        acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._proposals.is_full or not self._is_running:
-            self.stats.refused += 1
-            acknowledged.set_exception(ProposalRejected("too many proposals are in flight, or the log is closed"))
-            return acknowledged
+            self.stats.rejected += 1
+            future.set_exception(ProposalRejected("too many proposals are in flight, or the log is closed"))
+            return future
         started_at = now()
 
         def on_settled(index: int | None) -> None:
             if index is not None:
                 self.stats.commit_seconds.observe(now() - started_at)
-            resolve_proposal(acknowledged, index)
+            resolve_proposal(future, index)
 
         try:
             index = self.core.propose(command, on_settled)
         except ProposalRejected as error:
-            self.stats.refused += 1
-            acknowledged.set_exception(error)
-            return acknowledged
-        self._proposals.add(index, acknowledged)
-        return acknowledged
+            self.stats.rejected += 1
+            future.set_exception(error)
+            return future
+        self._proposals.add(index, future)
+        return future
 
     async def read_index(self) -> int:
         """Return a locally applied index that covers every write acknowledged before the call.
@@ -182,7 +182,7 @@ class RaftLog(NotifyingLog):
             raise ProposalRejected("the log is not running")
         if self.core.is_sole_leader:
             return self.core.raft.applied_index
-        index = await self._questions.request_read_index()
+        index = await self._read_batcher.request_read_index()
         if index is None:
             raise ProposalRejected("this node cannot get a read index: it is partitioned or not a member")
         return index
@@ -194,10 +194,10 @@ class RaftLog(NotifyingLog):
         return a future, which resolves to None if verification fails. Calls are batched as in `read_index`.
         """
         if not (self._is_running and self.core.raft.is_leader and self.core.raft.term == term):
-            refused: asyncio.Future[int | None] = self._loop.create_future()
-            refused.set_result(None)
-            return refused
-        return None if self.core.is_sole_leader else self._questions.request_read_index()
+            rejection: asyncio.Future[int | None] = self._loop.create_future()
+            rejection.set_result(None)
+            return rejection
+        return None if self.core.is_sole_leader else self._read_batcher.request_read_index()
 
     async def stop(self) -> None:
         """Transfer leadership, finish the journal write, and stop participating until `start`. Idempotent."""
@@ -205,9 +205,9 @@ class RaftLog(NotifyingLog):
             return
         await self.transfer_leadership()
         self._is_running = False
-        self._questions.cancel_pending()
-        if self._ticking is not None:
-            self._ticking.cancel()
+        self._read_batcher.cancel_pending()
+        if self._tick_handle is not None:
+            self._tick_handle.cancel()
         await self._writer.finish()
         self._proposals.fail_all(ProposalTimedOut, "the node stops")
         self.core.withdraw()
@@ -225,12 +225,12 @@ class RaftLog(NotifyingLog):
 
         Raises MembershipChangeRejected, ProposalRejected, or ProposalOutcomeUnknown after `commit_seconds_max`.
         """
-        acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         index = self.core.change_members(
-            change(self.core.configuration.members), lambda at: resolve_proposal(acknowledged, at)
+            change(self.core.configuration.members), lambda index: resolve_proposal(future, index)
         )
-        self._proposals.add(index, acknowledged)
-        return await acknowledged
+        self._proposals.add(index, future)
+        return await future
 
     async def restore(self, stage: bytes) -> int:
         """Replace the state on every node with a staged state, and return the index of the restore entry.
@@ -238,17 +238,17 @@ class RaftLog(NotifyingLog):
         The cluster operates normally until a majority has staged the state. Raises ProposalRejected if nothing changed,
         or ProposalOutcomeUnknown if no majority acknowledged the entry in time.
         """
-        acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
         def on_appended(index: int) -> None:
-            self._proposals.add(index, acknowledged)
+            self._proposals.add(index, future)
 
         def on_failed(reason: str) -> None:
-            if not acknowledged.done():
-                acknowledged.set_exception(ProposalRejected(reason))
+            if not future.done():
+                future.set_exception(ProposalRejected(reason))
 
-        self.core.restoration.begin(stage, lambda at: resolve_proposal(acknowledged, at), on_appended, on_failed)
-        return await acknowledged
+        self.core.restoration.begin(stage, lambda index: resolve_proposal(future, index), on_appended, on_failed)
+        return await future
 
     async def transfer_leadership(self, target: str | None = None) -> bool:
         """Transfer leadership to a voter and return whether this node is no longer leader."""
@@ -267,7 +267,7 @@ class RaftLog(NotifyingLog):
     def receive(self, peer: str, message: Message) -> None:
         """Pass a message to the core."""
         if self._is_running:
-            self._questions.close_batch()
+            self._read_batcher.close_batch()
             self.core.receive(peer, message)
 
     def on_connected(self, peer: str, reads: int) -> None:
@@ -323,8 +323,8 @@ class RaftLog(NotifyingLog):
                     self.core.followers.record_last_contact()
             self._pump()
             self._proposals.expire(current_time, is_full=self._notifier.is_full or self.core.space.is_full)
-            pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
-            self._ticking = self._loop.call_later(pause, self._tick)
+            delay = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
+            self._tick_handle = self._loop.call_later(delay, self._tick)
 
     def _record_free_space(self) -> None:
         try:
@@ -334,7 +334,7 @@ class RaftLog(NotifyingLog):
 
     def _pump(self) -> None:
         self._is_woken = False
-        self._questions.close_batch()
+        self._read_batcher.close_batch()
         if not self._is_running:
             return
         self.core.pump()

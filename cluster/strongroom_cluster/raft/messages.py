@@ -60,7 +60,7 @@ class AppendResponse(_RaftMessage, frozen=True, tag=1):
     next_index: Number
     is_success: bool
     round: Number
-    room: Number = 0  # disk status, see `space.DiskStatus`
+    disk_status: Number = msgspec.field(name="room", default=0)  # disk status, see `space.DiskStatus`
 
 
 class VoteRequest(_RaftMessage, frozen=True, tag=2):
@@ -119,7 +119,7 @@ class SnapshotAck(_RaftMessage, frozen=True, tag=8):
     state_index: Number
     offset: Number
     round: Number
-    room: Number = 0  # disk status, see `space.DiskStatus`
+    disk_status: Number = msgspec.field(name="room", default=0)  # disk status, see `space.DiskStatus`
 
 
 class StagePart(_RaftMessage, frozen=True, tag=12):
@@ -139,8 +139,8 @@ class StageAck(_RaftMessage, frozen=True, tag=13):
     term: Number
     stage: StageId
     offset: Number
-    is_whole: bool
-    is_refused: bool
+    is_complete: bool = msgspec.field(name="is_whole")
+    is_rejected: bool = msgspec.field(name="is_refused")
     round: Number
 
 
@@ -191,7 +191,7 @@ Message = (
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))
 
 # The number of fields in each message of the first release. Never add to this table.
-_OLDEST: Final[Mapping[type[formats.WireMessage], int]] = {
+_FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
     AppendEntries: 6, AppendResponse: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1,
     SnapshotPart: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6, StageEnd: 2,
     }  # fmt: skip
@@ -204,7 +204,7 @@ encode = msgspec.msgpack.Encoder().encode
 
 def encode_for_first_release(message: Message) -> bytes | None:
     """Encode a message for a node of the first release. Return None if that release lacks the message type."""
-    return formats.encode_for_oldest_format(message, _OLDEST)
+    return formats.encode_for_oldest_format(message, _FIRST_RELEASE_FIELD_COUNTS)
 
 
 def decode(body: bytes) -> Message:
@@ -225,9 +225,9 @@ def decode(body: bytes) -> Message:
 def _require_entry_sequence(message: AppendEntries) -> None:
     """Raise MessageInvalid unless the entries are consecutive, of known kinds, and have non-decreasing terms."""
     index, term = message.previous_index, message.previous_term
-    for data, at, entry_term in message.entries:
+    for data, entry_index, entry_term in message.entries:
         index += 1
-        if at != index or not term <= entry_term <= message.term:
+        if entry_index != index or not term <= entry_term <= message.term:
             raise MessageInvalid("entries do not follow each other")
         if data[0] not in _KINDS:
             raise MessageInvalid("an entry has an unknown type")

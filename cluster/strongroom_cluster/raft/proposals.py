@@ -16,8 +16,8 @@ IN_FLIGHT_MAX: Final = 256
 
 class _Proposal(NamedTuple):
     deadline: float
-    at: int
-    acknowledged: asyncio.Future[int]
+    log_index: int
+    future: asyncio.Future[int]
 
 
 class InFlightProposals:
@@ -33,17 +33,17 @@ class InFlightProposals:
         """Return whether the limit of in-flight proposals is reached."""
         return len(self._proposals) >= IN_FLIGHT_MAX
 
-    def add(self, index: int, acknowledged: asyncio.Future[int]) -> None:
+    def add(self, index: int, future: asyncio.Future[int]) -> None:
         """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first.
 
         This node's own stalls do not count, because a leader steps down when a proposal times out.
         """
         deadline = now() - self._core.stalls.excused_seconds + self._context.timings.commit_seconds_max
-        self._proposals.append(_Proposal(deadline, index, acknowledged))
+        self._proposals.append(_Proposal(deadline, index, future))
 
     def drop_resolved(self) -> None:
         """Drop resolved proposals up to the first unresolved one."""
-        while self._proposals and self._proposals[0].acknowledged.done():
+        while self._proposals and self._proposals[0].future.done():
             self._proposals.popleft()
 
     def expire(self, current_time: float, *, is_full: bool) -> None:
@@ -51,29 +51,29 @@ class InFlightProposals:
         current_time -= self._core.stalls.excused_seconds
         if is_full:
             current_time += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
-        flight = self._proposals
-        while flight and (flight[0].acknowledged.done() or flight[0].deadline <= current_time):
-            proposal = flight.popleft()
-            if not proposal.acknowledged.done():
+        in_flight = self._proposals
+        while in_flight and (in_flight[0].future.done() or in_flight[0].deadline <= current_time):
+            proposal = in_flight.popleft()
+            if not proposal.future.done():
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._context.stats.undecided += 1
-                self._core.abandon_proposal(proposal.at)
-                proposal.acknowledged.set_exception(ProposalTimedOut("no majority responded in time"))
+                self._core.abandon_proposal(proposal.log_index)
+                proposal.future.set_exception(ProposalTimedOut("no majority responded in time"))
 
     def fail_all(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
         """Fail all proposals with `error`, because this node will not learn their outcome."""
-        flight, self._proposals = self._proposals, deque()
-        for proposal in flight:
-            if not proposal.acknowledged.done():
+        in_flight, self._proposals = self._proposals, deque()
+        for proposal in in_flight:
+            if not proposal.future.done():
                 self._context.stats.undecided += 1
-                proposal.acknowledged.set_exception(error(reason))
+                proposal.future.set_exception(error(reason))
 
 
-def resolve_proposal(acknowledged: asyncio.Future[int], index: int | None) -> None:
+def resolve_proposal(future: asyncio.Future[int], index: int | None) -> None:
     """Resolve a proposal with its index, or reject it if `index` is None because it was overwritten."""
-    if acknowledged.done():
+    if future.done():
         return
     if index is None:
-        acknowledged.set_exception(ProposalRejected("another leader's entry took the place of this one"))
+        future.set_exception(ProposalRejected("another leader's entry took the place of this one"))
     else:
-        acknowledged.set_result(index)
+        future.set_result(index)

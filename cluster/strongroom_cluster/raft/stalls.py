@@ -50,10 +50,10 @@ class StallTolerance:
         One heartbeat interval of each stall still counts, so that a node that stalls repeatedly still detects failures.
         """
         current_time = now()
-        silence = current_time - self._pumped_at
+        silence_seconds = current_time - self._pumped_at
         self._pumped_at = current_time
-        if is_tolerated_stall(silence) and silence > self._timings.heartbeat_seconds:
-            excused = silence - self._timings.heartbeat_seconds
+        if is_tolerated_stall(silence_seconds) and silence_seconds > self._timings.heartbeat_seconds:
+            excused = silence_seconds - self._timings.heartbeat_seconds
             self.excused_seconds += excused
             if self._raft.is_leader:
                 self._raft.extend_quorum_timeout(excused)

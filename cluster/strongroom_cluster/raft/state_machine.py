@@ -18,8 +18,8 @@ class SnapshotStore(Protocol):
         """Open a reader on the current state."""
         ...
 
-    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> SnapshotWriter:
-        """Open a writer for an incoming snapshot. `installed` is called once the snapshot has replaced the store."""
+    def open_writer(self, index: int, term: int, on_installed: Callable[[], None]) -> SnapshotWriter:
+        """Open a writer for an incoming snapshot. `on_installed` is called once the snapshot has replaced the store."""
         ...
 
 

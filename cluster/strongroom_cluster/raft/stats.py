@@ -23,7 +23,7 @@ class RaftStats:
     # Entries
     proposed: int = 0
     applied: int = 0
-    refused: int = 0  # proposals
+    rejected: int = 0  # proposals
     undecided: int = 0  # proposals whose outcome was not known in time
     commit_seconds: ObservationRing = field(default_factory=ObservationRing)  # from proposal to acknowledgment
     apply_seconds: ObservationRing = field(default_factory=ObservationRing)  # per batch of entries
@@ -35,7 +35,7 @@ class RaftStats:
     elections_started: int = 0
     elections_won: int = 0
     quorums_lost: int = 0  # step-downs because no majority responded
-    followed: int = 0  # leaders followed
+    leaders_followed: int = 0  # leaders followed
     leadership_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
     transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
     contact_seconds: ObservationRing = field(
@@ -43,7 +43,7 @@ class RaftStats:
     )  # time since each voter responded, sampled every second
     # Reads
     read_rounds: int = 0
-    reads_refused: int = 0
+    reads_rejected: int = 0
     read_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Snapshots
     snapshots_sent: int = 0

@@ -68,12 +68,12 @@ OnFailure = Callable[[BaseException], None]
 Clock = Callable[[], float]
 
 # Grace period in which a removed node can still receive responses to requests that it forwarded.
-_FAREWELL_SECONDS: Final = 5.0
+_REMOVAL_GRACE_SECONDS: Final = 5.0
 
 # The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
 # its certificate. A node whose certificate its peers no longer trust would never learn about the new CA. A primary
 # must also know its secondaries, which it queries before it serves.
-_NEEDED_FIRST: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
+_BOOTSTRAP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,9 +114,9 @@ class RaftStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, shortage=self._describe_shortage)
+        self.group = GroupCommit(log, describe_shortage=self._describe_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
-        self.peering = PeerConnections(
+        self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
         self.stages = copies.stages
@@ -125,7 +125,7 @@ class RaftStore:
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._copies = copies
-        self._saved_records: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_commit_index`
+        self._saved_records: list[bytes | None] = []  # the `_BOOTSTRAP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
@@ -136,7 +136,7 @@ class RaftStore:
     def _describe_shortage(self) -> str:
         core = self.log.core
         return describe_shortage(
-            core.name, core.space, {name: peer.room for name, peer in core.configuration.progress.items()}
+            core.name, core.space, {name: peer.disk_status for name, peer in core.configuration.progress.items()}
         )
 
     @property
@@ -145,9 +145,9 @@ class RaftStore:
         return self.backend
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """Return the storage directory."""
-        return self._files.folder.path
+        return self._files.store_directory.path
 
     @property
     def applied_index(self) -> int:
@@ -173,15 +173,15 @@ class RaftStore:
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or replace its certificate. Raises OSError if the address is in use."""
-        if self.peering.is_open:
-            self.peering.renew(credentials)
+        if self.peer_connections.is_open:
+            self.peer_connections.renew(credentials)
         else:
-            self.peering.open(self.log, credentials)
+            self.peer_connections.open(self.log, credentials)
 
     async def leave(self) -> None:
         """Transfer leadership, drain in-flight work and stop participating. Idempotent."""
         await self.log.transfer_leadership()
-        await self.peering.close()
+        await self.peer_connections.close()
         await self.log.stop()
         await self.group.drain()
 
@@ -210,7 +210,7 @@ class RaftStore:
             raise ForwardRejected("no other node is known to be active")
         started_at, stats = time.perf_counter(), self.log.stats
         try:
-            return await self.peering.forward(leader, address, header, payload, timeout_seconds)
+            return await self.peer_connections.forward(leader, address, header, payload, timeout_seconds)
         except (ForwardRejected, ForwardOutcomeUnknown):
             stats.forwards_failed += 1
             raise
@@ -219,13 +219,15 @@ class RaftStore:
 
     def set_silent(self, *, is_silent: bool) -> None:
         """Start or stop ignoring the other nodes, for a drill."""
-        self.peering.set_silent(is_silent=is_silent)
+        self.peer_connections.set_silent(is_silent=is_silent)
 
     def _on_leader_change(self, leader: str | None) -> None:
-        self.peering.publish_role()
+        self.peer_connections.publish_role()
         if leader is not None:
-            is_own = leader == self.settings.node_id
-            self.peering.connect_to_leader("" if is_own else leader, self.log.members.addresses.get(leader, ""))
+            is_self = leader == self.settings.node_id
+            self.peer_connections.connect_to_leader(
+                "" if is_self else leader, self.log.members.addresses.get(leader, "")
+            )
 
     def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a view of the current state, readable on another thread, and its last applied index and term."""
@@ -242,16 +244,16 @@ class RaftStore:
         if self.log.members is not self._members:
             self._members = self.log.members
             # A removed node may still be waiting for the response to its removal request.
-            asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.disconnect_non_members)
-        needed = [self.backend.get(key) for key in _NEEDED_FIRST]
-        if needed != self._saved_records:
+            asyncio.get_running_loop().call_later(_REMOVAL_GRACE_SECONDS, self.peer_connections.disconnect_non_members)
+        records = [self.backend.get(key) for key in _BOOTSTRAP_KEYS]
+        if records != self._saved_records:
             try:
-                save_commit_index(self._files.folder.path, index)
+                save_commit_index(self._files.store_directory.path, index)
             except OSError as error:
                 if not is_disk_full_error(error):
                     raise
                 return  # retried after every applied entry until it succeeds
-            self._saved_records = needed
+            self._saved_records = records
 
 
 def open_raft_store(
@@ -298,16 +300,16 @@ def _open_store(
         stages = FileStagedStates(directory, backend)
         undo.callback(stages.close)
         raft_machine = RaftStateMachine(machine, snapshots, stages)
-        mark = FileWatermark(path / WATERMARK_FILE)
-        undo.callback(mark.close)
-        if journal.last_index < machine.applied_index and mark.load()[0] > EMPTY_LOG_END:
+        watermark = FileWatermark(path / WATERMARK_FILE)
+        undo.callback(watermark.close)
+        if journal.last_index < machine.applied_index and watermark.load()[0] > EMPTY_LOG_END:
             journal.reset_if_behind(backend, machine.applied_index)
         _replay_committed(raft_machine, journal, load_commit_index(path))
         consensus = RaftJournal(
             journal,
             FileVoteStore(path / VOTE_FILE),
             (machine.applied_index, machine.applied_term),
-            mark=mark,
+            watermark_storage=watermark,
             trailing_entries=settings.trailing_entries,
         )
         quorum_recovery = _prepare_recovery(path, settings.node_id, machine, consensus, clock())
@@ -327,7 +329,8 @@ def _open_store(
         log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         undo.pop_all()
     checkpointer = Checkpointer(
-        path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min, context.pace,
+        path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min,
+        context.sync_speed,
         decode_typed_entry,
     )  # fmt: skip
     log.after_apply(checkpointer.after_apply)
@@ -346,7 +349,7 @@ def _prepare_recovery(
     begin_quorum_recovery(path, node_id, members, consensus.last_index, now)
     quorum_recovery = load_quorum_recovery(path, stored)
     _handle_missing_entries(
-        consensus, is_alone=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
+        consensus, is_sole_voter=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
     )
     return quorum_recovery
 
@@ -355,20 +358,20 @@ def _decode_stored_members(stored: bytes | None) -> Members:
     return Members() if stored is None else decode_members(stored)
 
 
-def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_recovering_quorum: bool) -> None:
+def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_recovering_quorum: bool) -> None:
     """Handle a log that lacks acknowledged entries. Raises LogDiverged if no other node can supply them."""
     acknowledged, end = journal.acknowledged, journal.end
     if not acknowledged.is_missing:
         return
-    indexes = {"last_index": end.last_index, "acknowledged_index": acknowledged.newest.last_index}
+    indexes = {"last_index": end.last_index, "acknowledged_index": acknowledged.watermark.last_index}
     if is_recovering_quorum:
         _log.warning("quorum recovery: continuing without the missing acknowledged entries", **indexes)
         acknowledged.accept_loss(end)
-    elif is_alone:
+    elif is_sole_voter:
         raise LogDiverged(
-            f"the journal ends at {end.last_index}, but {acknowledged.newest.last_index} was acknowledged, and no other"
-            " node has the rest: restore the journal's files or a snapshot; to continue without it, name this node in"
-            " peers.json"
+            f"the journal ends at {end.last_index}, but {acknowledged.watermark.last_index} was acknowledged, and"
+            " no other node has the rest: restore the journal's files or a snapshot; to continue without it, name this"
+            " node in peers.json"
         )
     else:
         _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **indexes)
@@ -407,12 +410,12 @@ def _require_raft_store(path: Path, machine: StateMachine) -> None:
         )
 
 
-def _replay_committed(machine: RaftStateMachine, journal: RaftFileJournal, known: int) -> None:
+def _replay_committed(machine: RaftStateMachine, journal: RaftFileJournal, commit_index: int) -> None:
     """Replay the entries that this node knew to be committed and that its store has lost."""
-    if known <= machine.applied_index:
+    if commit_index <= machine.applied_index:
         return
     for entry in journal.replay(machine.applied_index):
-        if entry.index > known:
+        if entry.index > commit_index:
             break
         machine.apply(entry.index, entry.term, entry.data[0], entry.data[1:])
     _log.info("journal replayed", applied_index=machine.applied_index)

@@ -117,16 +117,16 @@ class TransportAdapter:
 
     ready = True
 
-    def __init__(self, duties: LibraryCallbacks) -> None:
-        self._duties = duties
+    def __init__(self, callbacks: LibraryCallbacks) -> None:
+        self._callbacks = callbacks
 
     def send(self, node: Node, message: dict[str, Any]) -> bool:
         """Forward vote messages. Drop pysyncobj's acks, because entries are acknowledged only once they are durable."""
         match message:
             case {"type": "request_vote", "term": term, "last_log_index": index, "last_log_term": last_term}:
-                self._duties.send_vote_request(node.id, term, index, last_term)
+                self._callbacks.send_vote_request(node.id, term, index, last_term)
             case {"type": "response_vote", "term": term}:
-                self._duties.grant_vote(node.id, term)
+                self._callbacks.grant_vote(node.id, term)
             case {"type": "next_node_idx"}:
                 pass
             case _:
@@ -172,8 +172,8 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     _SyncObj__raftElectionDeadline = _alias_attribute("election_deadline")
     _SyncObj__transferInProgress = _alias_attribute("is_successor")
 
-    def __init__(self, context: RaftContext, duties: LibraryCallbacks) -> None:
-        self._duties = duties
+    def __init__(self, context: RaftContext, callbacks: LibraryCallbacks) -> None:
+        self._callbacks = callbacks
         self._random = context.random
         self._journal = context.journal
         self._timings = timings = context.timings
@@ -194,7 +194,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             password=None,
             onStateChanged=self._on_state_changed,
         )
-        super().__init__(Node(context.name), [], conf, transport=TransportAdapter(duties), nodeClass=Node)
+        super().__init__(Node(context.name), [], conf, transport=TransportAdapter(callbacks), nodeClass=Node)
         require_private_names(instance=self)
         self.applied_index = context.machine.applied_index
         self.opening_index = 0
@@ -202,9 +202,9 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     def _on_state_changed(self, old: int, new: int) -> None:
         self.is_leader = new == LEADER
         if old == LEADER:
-            self._duties.on_lost_leadership()
+            self._callbacks.on_lost_leadership()
         elif new == LEADER:
-            self._duties.on_became_leader()
+            self._callbacks.on_became_leader()
 
     # pysyncobj state that has no plain attribute above
 
@@ -228,18 +228,18 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             node = self._nodes[name] = Node(name)
         return node
 
-    def set_nodes(self, voters: set[str], others: set[str]) -> None:
+    def set_nodes(self, voters: set[str], non_voters: set[str]) -> None:
         """Set the voters and the non-voters, excluding this node."""
         current_time = now()
         self._SyncObj__otherNodes = {self._node(name) for name in voters}
-        self._SyncObj__readonlyNodes = {self._node(name) for name in others}
-        present = self._SyncObj__otherNodes | self._SyncObj__readonlyNodes
-        for gone in set(self._SyncObj__raftMatchIndex) - present:
+        self._SyncObj__readonlyNodes = {self._node(name) for name in non_voters}
+        current_nodes = self._SyncObj__otherNodes | self._SyncObj__readonlyNodes
+        for removed_node in set(self._SyncObj__raftMatchIndex) - current_nodes:
             # A node may return with an empty log, so its old match index must not count.
-            del self._SyncObj__raftMatchIndex[gone]
-            self._SyncObj__lastResponseTime.pop(gone, None)
-            self._responded_at.pop(gone.id, None)
-        for node in present:
+            del self._SyncObj__raftMatchIndex[removed_node]
+            self._SyncObj__lastResponseTime.pop(removed_node, None)
+            self._responded_at.pop(removed_node.id, None)
+        for node in current_nodes:
             self._SyncObj__raftMatchIndex.setdefault(node, 0)
             self._SyncObj__lastResponseTime.setdefault(node, current_time)
             self._responded_at.setdefault(node.id, current_time)
@@ -269,12 +269,12 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     def extend_quorum_timeout(self, seconds: float) -> None:
         """Give the followers more time to respond before this leader steps down."""
         times, current_time = self._SyncObj__lastResponseTime, now()
-        for node, moment in times.items():
-            times[node] = min(moment + seconds, current_time)
+        for node, responded_at in times.items():
+            times[node] = min(responded_at + seconds, current_time)
 
-    def get_last_response_time(self, peer: str, otherwise: float) -> float:
-        """Return when a follower last responded to this leader, or `otherwise` if it never has."""
-        return self._responded_at.get(peer, otherwise)
+    def get_last_response_time(self, peer: str, default: float) -> float:
+        """Return when a follower last responded to this leader, or `default` if it never has."""
+        return self._responded_at.get(peer, default)
 
     def advance_commit_index(self, index: int) -> None:
         """Advance the commit index from a message that bypasses pysyncobj. The log must contain `index`."""
@@ -303,12 +303,12 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "timeout_now", "term": term})
 
     def handle_append_entries(
-        self, leader: str, term: int, commit: int = 0, behind: tuple[int, int] | None = None, entries: Any = ()
+        self, leader: str, term: int, commit: int = 0, previous: tuple[int, int] | None = None, entries: Any = ()
     ) -> None:
-        """Follow a leader. If `behind` gives an (index, term), replace everything after that entry with `entries`."""
+        """Follow a leader. If `previous` gives an (index, term), replace everything after that entry with `entries`."""
         message = {"type": "append_entries", "term": term, "commit_index": commit}
-        if behind is not None:
-            message |= {"prevLogIdx": behind[0], "prevLogTerm": behind[1], "entries": entries}
+        if previous is not None:
+            message |= {"prevLogIdx": previous[0], "prevLogTerm": previous[1], "entries": entries}
         super()._SyncObj__onMessageReceived(self._node(leader), message)
 
     def tick(self) -> None:
@@ -352,7 +352,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self.term = term
         self._SyncObj__votedForNodeId = votedForNodeId
         if votedForNodeId is not None and self._SyncObj__raftState == CANDIDATE:
-            self._duties.on_election_started()
+            self._callbacks.on_election_started()
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
         timings = self._timings
@@ -373,15 +373,15 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         return super()._SyncObj__getEntries(fromIDx, count, maxSizeBytes)
 
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802
-        self._duties.apply_committed()
+        self._callbacks.apply_committed()
         return False
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802
         self._SyncObj__newAppendEntriesTime = now() + self._timings.heartbeat_seconds
-        self._duties.send_round()
+        self._callbacks.send_round()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
-        self._duties.on_elected_leader()
+        self._callbacks.on_elected_leader()
         self._responded_at = dict.fromkeys(self._responded_at, now())
         super()._SyncObj__onBecomeLeader()
 

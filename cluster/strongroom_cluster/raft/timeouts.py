@@ -8,7 +8,7 @@ DISK_FULL_TIMEOUT_SECONDS: Final = 1.0
 
 # A sync that follows this much idle time runs on a thread. That costs 0.15 ms more CPU time, at most 5% of a core. In
 # return, other requests, mostly reads, do not wait when a sync occasionally takes 40 ms.
-PAUSE_SECONDS: Final = 0.003
+SYNC_IDLE_SECONDS: Final = 0.003
 
 # Vault's range for `performance_multiplier`, in which 0 selects the default.
 MULTIPLIER_MAX: Final = 10
@@ -46,8 +46,8 @@ class RaftTimings:
             )
         if not self.heartbeat_seconds * 2 < self.quorum_seconds_max <= self.election_seconds_min:
             raise ValueError("the quorum timeout must be between two heartbeats and the election minimum")
-        waits = (self.connect_seconds_max, self.reconnect_seconds, self.transfer_seconds_max)
-        if min(waits) <= 0 or min(self.commit_seconds_max, self.read_seconds_max) < self.election_seconds_max:
+        timeouts = (self.connect_seconds_max, self.reconnect_seconds, self.transfer_seconds_max)
+        if min(timeouts) <= 0 or min(self.commit_seconds_max, self.read_seconds_max) < self.election_seconds_max:
             raise ValueError("waits must be positive, and clients must wait for one election at least")
 
     def compute_lost_leader_delay(self, fraction: float) -> float:

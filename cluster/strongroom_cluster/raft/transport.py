@@ -46,7 +46,7 @@ LINKS_PER_PEER_MAX: Final = 4
 # Longer than a node restart, so that only a closed port or a wrong address is reported.
 UNREACHABLE_AFTER_SECONDS: Final = 5.0
 # Timeout for sending the final message on a connection.
-_LAST_WORD_SECONDS: Final = 1.0
+_FINAL_MESSAGE_TIMEOUT_SECONDS: Final = 1.0
 
 
 class TransportReceiver(Protocol):
@@ -91,12 +91,12 @@ class MTLSTransport:
         self.is_silent = False
         """Whether a drill has this node drop all messages, in both directions, while its connections stay open."""
         self._timings = timings
-        self.refusals = RejectionLog()
+        self.rejection_log = RejectionLog()
         self._addresses: dict[str, str] = {}
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open: set[_Link] = set()
-        self._refused_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
+        self._rejected_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
         self._receiver: TransportReceiver | None = None
         self._context: ssl.SSLContext | None = None
 
@@ -145,7 +145,7 @@ class MTLSTransport:
         self._addresses = dict(addresses)
         for name in set(self._dialers) - set(addresses):
             self._dialers.pop(name).cancel()
-            self._refused_until.pop(name, None)
+            self._rejected_until.pop(name, None)
         for name in set(self.traffic) - set(addresses):
             del self.traffic[name]
         leader = None if self._receiver is None else self._receiver.leader
@@ -171,19 +171,19 @@ class MTLSTransport:
         if self.name < peer:
             await asyncio.sleep(wait)
         now = asyncio.get_running_loop().time
-        reached = now()
+        last_connected_at = now()
         while True:
             if self._is_connected(peer):
-                reached = now()
-            elif now() >= self._refused_until.get(peer, 0.0):
+                last_connected_at = now()
+            elif now() >= self._rejected_until.get(peer, 0.0):
                 try:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
                     async with asyncio.timeout(timings.connect_seconds_max):
                         await self._dial(peer)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
-                        self.refusals.report_rejection(str(error), peer)
-                    elif now() - reached >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
+                        self.rejection_log.report_rejection(str(error), peer)
+                    elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
                         self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no answer")
             await asyncio.sleep(wait)
 
@@ -210,17 +210,17 @@ class MTLSTransport:
             link.abort()
             return
         if self._is_non_member(peer):
-            self.refusals.report_rejection("no member of this cluster", peer)
+            self.rejection_log.report_rejection("no member of this cluster", peer)
             link.send_and_close(NotMember())
             return
-        old = self._links.get(peer)
-        if old is not None:
-            if old.is_dialed != link.is_dialed and old.is_dialed == (self.name > peer):
+        previous_link = self._links.get(peer)
+        if previous_link is not None:
+            if previous_link.is_dialed != link.is_dialed and previous_link.is_dialed == (self.name > peer):
                 link.abort()
                 return
             del self._links[peer]
             self._receiver.on_disconnected(peer)
-            old.abort()
+            previous_link.abort()
         self._links[peer] = link
         link.traffic = self.traffic.setdefault(peer, link.traffic)
         self._receiver.on_connected(peer, link.reads)
@@ -229,11 +229,11 @@ class MTLSTransport:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open.add(link)
         if self._is_non_member(link.peer):
-            self.refusals.report_rejection("no member of this cluster", link.peer)
+            self.rejection_log.report_rejection("no member of this cluster", link.peer)
             link.send(GREETING)
             link.send_and_close(NotMember())
         elif sum(other.peer == link.peer for other in self._open) > LINKS_PER_PEER_MAX:
-            self.refusals.report_rejection("too many connections of one node", link.peer)
+            self.rejection_log.report_rejection("too many connections of one node", link.peer)
             link.abort()
         else:
             return True
@@ -248,8 +248,8 @@ class MTLSTransport:
     def disconnect_non_members(self) -> None:
         """Send `NotMember` to non-members and close their connections. Call when there is a leader again."""
         for peer, link in list(self._links.items()):
-            if not link.is_ended and self._is_non_member(peer):
-                self.refusals.report_rejection("no member of this cluster", peer)
+            if not link.is_closed and self._is_non_member(peer):
+                self.rejection_log.report_rejection("no member of this cluster", peer)
                 link.send_and_close(NotMember())
 
     def unregister_link(self, link: "_Link") -> None:
@@ -263,7 +263,7 @@ class MTLSTransport:
     def on_message(self, peer: str, message: Message) -> None:
         """Pass a link's message to the receiver."""
         if type(message) is NotMember:
-            self._refused_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_SECONDS
+            self._rejected_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_SECONDS
         if self._receiver is not None and not self.is_silent:
             self._receiver.receive(peer, message)
 
@@ -281,7 +281,7 @@ class _Link(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
         self._has_greeted = False
-        self.is_ended = False
+        self.is_closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Identify the peer from its verified certificate and send the greeting."""
@@ -289,7 +289,7 @@ class _Link(asyncio.Protocol):
         try:
             self.peer, self.reads = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
-            self._owner.refusals.report_rejection(str(error), str(transport.get_extra_info("peername")))
+            self._owner.rejection_log.report_rejection(str(error), str(transport.get_extra_info("peername")))
             self.abort()
             return
         _set_socket_options(self._transport)
@@ -321,46 +321,46 @@ class _Link(asyncio.Protocol):
 
     def abort(self) -> None:
         """Abort the connection and ignore any data already received."""
-        self.is_ended = True
+        self.is_closed = True
         if self._transport is not None:
             self._transport.abort()
 
     def send_and_close(self, message: Message) -> None:
         """Send a final message and close, ignoring further input. Only the first call has an effect."""
-        if self._transport is None or self.is_ended:
+        if self._transport is None or self.is_closed:
             return  # an asyncio transport that was closed twice cannot be aborted
         self.send_message(message)
-        self.is_ended = True
+        self.is_closed = True
         self._transport.close()
-        asyncio.get_running_loop().call_later(_LAST_WORD_SECONDS, self.abort)
+        asyncio.get_running_loop().call_later(_FINAL_MESSAGE_TIMEOUT_SECONDS, self.abort)
 
     def data_received(self, data: bytes) -> None:
         """Split the stream into frames and handle each."""
         buffer = self._buffer
         buffer += data
-        at = 0
+        offset = 0
         try:
-            while len(buffer) - at >= _LENGTH_BYTES and not self.is_ended and self._transport is not None:
-                size = int.from_bytes(buffer[at : at + _LENGTH_BYTES], "big")
+            while len(buffer) - offset >= _LENGTH_BYTES and not self.is_closed and self._transport is not None:
+                size = int.from_bytes(buffer[offset : offset + _LENGTH_BYTES], "big")
                 self._require_size(size)
-                if len(buffer) - at - _LENGTH_BYTES < size:
+                if len(buffer) - offset - _LENGTH_BYTES < size:
                     break
-                at += _LENGTH_BYTES + size
-                self._handle_frame(bytes(buffer[at - size : at]))
+                offset += _LENGTH_BYTES + size
+                self._handle_frame(bytes(buffer[offset - size : offset]))
         except MessageInvalid as error:
-            self._owner.refusals.report_rejection(str(error), self.peer)
+            self._owner.rejection_log.report_rejection(str(error), self.peer)
             self.abort()
             buffer.clear()
             return
-        del buffer[:at]
+        del buffer[:offset]
 
     def _require_size(self, size: int) -> None:
         if size > (FRAME_BYTES_MAX if self._has_greeted else len(GREETING)):
             raise MessageInvalid("a frame is too large")
 
     def _require_greeting(self) -> None:
-        if not self._has_greeted and not self.is_ended:
-            self._owner.refusals.report_rejection("no greeting in time", self.peer)
+        if not self._has_greeted and not self.is_closed:
+            self._owner.rejection_log.report_rejection("no greeting in time", self.peer)
             self.abort()
 
     def _handle_frame(self, body: bytes) -> None:

@@ -55,28 +55,32 @@ class LinkKeys:
     """One site's keys for one link, from `KEYS_BYTES` random bytes. It can be used on any thread."""
 
     def __init__(self, private: bytes) -> None:
-        self._decryption = X25519PrivateKey.from_private_bytes(private[:_KEY_BYTES])
-        self._signing = Ed25519PrivateKey.from_private_bytes(private[_KEY_BYTES:])
-        self.public = self._decryption.public_key().public_bytes_raw() + self._signing.public_key().public_bytes_raw()
+        self._decryption_key = X25519PrivateKey.from_private_bytes(private[:_KEY_BYTES])
+        self._signing_key = Ed25519PrivateKey.from_private_bytes(private[_KEY_BYTES:])
+        self.public = (
+            self._decryption_key.public_key().public_bytes_raw() + self._signing_key.public_key().public_bytes_raw()
+        )
 
     def seal(self, peer: bytes, direction: Direction, plaintext: bytes) -> bytes:
         """Encrypt a message for the site with the public keys `peer`, and sign it. Raises EnvelopeInvalid."""
         header = VERSION + peer + self.public
         try:
             receiver = X25519PublicKey.from_public_bytes(peer[:_KEY_BYTES])
-            signed = header + _SUITE.encrypt(plaintext, receiver, direction + header)
+            signed_data = header + _SUITE.encrypt(plaintext, receiver, direction + header)
         except ValueError as error:
             raise EnvelopeInvalid("the other site's public key is invalid") from error
-        return signed + self._signing.sign(sha512(signed).digest())
+        return signed_data + self._signing_key.sign(sha512(signed_data).digest())
 
     def open(self, peer: bytes, direction: Direction, message: bytes) -> bytes:
         """Verify that the site with the public keys `peer` sent a message, then decrypt it. Raises EnvelopeInvalid."""
         if read_header(message) != (self.public, peer):
             raise EnvelopeInvalid("the message belongs to another link")
-        signed = message[:-_SIGNATURE_BYTES]
+        signed_data = message[:-_SIGNATURE_BYTES]
         try:
             sender = Ed25519PublicKey.from_public_bytes(peer[_KEY_BYTES:])
-            sender.verify(message[-_SIGNATURE_BYTES:], sha512(signed).digest())
-            return _SUITE.decrypt(signed[_HEADER_BYTES:], self._decryption, direction + signed[:_HEADER_BYTES])
+            sender.verify(message[-_SIGNATURE_BYTES:], sha512(signed_data).digest())
+            return _SUITE.decrypt(
+                signed_data[_HEADER_BYTES:], self._decryption_key, direction + signed_data[:_HEADER_BYTES]
+            )
         except (InvalidSignature, InvalidTag, ValueError) as error:
             raise EnvelopeInvalid("the message was modified, or is not from the other site") from error

@@ -45,6 +45,6 @@ def merge_shared_operations(commands: Iterable[bytes]) -> list[Operation]:
     merged: dict[bytes | None, bytes | None] = {}
     for command in commands:
         if command:
-            flat = decode_write(command)
-            merged.update(zip(flat[::2], flat[1::2], strict=True))
+            keys_and_payloads = decode_write(command)
+            merged.update(zip(keys_and_payloads[::2], keys_and_payloads[1::2], strict=True))
     return [(key, payload) for key, payload in merged.items() if key and not key.startswith(_UNSHIPPED)]

@@ -31,15 +31,19 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
         """Return the position after the entries that follow this one."""
         end = entries[-1] if entries else CommittedEntry(self.index, self.term, None)
         write = next((entry for entry in reversed(entries) if entry.command), None)
-        return replace(self, index=end.at, term=end.term) if write is None else build_position(self.site, end, write)
+        return (
+            replace(self, index=end.log_index, term=end.term)
+            if write is None
+            else build_position(self.site, end, write)
+        )
 
     def matches(self, entry: CommittedEntry) -> bool:
         """Return whether a log's entry from `write_index` to `index` agrees with the position's own log."""
-        if entry.at == self.index and entry.term != self.term:
+        if entry.log_index == self.index and entry.term != self.term:
             return False
         if entry.command is None or not self.write_index:
             return True
-        return crc32(entry.command) == self.checksum if entry.at == self.write_index else not entry.command
+        return crc32(entry.command) == self.checksum if entry.log_index == self.write_index else not entry.command
 
 
 class Timeline(msgspec.Struct, frozen=True, array_like=True):
@@ -59,37 +63,43 @@ class Timeline(msgspec.Struct, frozen=True, array_like=True):
         """Return the cluster ID of the timeline's primary."""
         return self.start.site
 
-    def supersedes(self, other: "Timeline") -> bool:
+    def supersedes(self, remote: "Timeline") -> bool:
         """Return whether this timeline wins. Of two with the same number, the lower cluster ID does."""
-        return self.number > other.number or (self.number == other.number and self.site < other.site)
+        return self.number > remote.number or (self.number == remote.number and self.site < remote.site)
 
 
 def build_position(site: str, entry: CommittedEntry, last_write: CommittedEntry | None) -> Position:
     """Return the position of an entry in a site's log. `last_write` is the last entry up to it that has a command."""
     if last_write is None or not last_write.command:
-        return Position(site, entry.at, entry.term)
-    return Position(site, entry.at, entry.term, crc32(last_write.command), last_write.at)
+        return Position(site, entry.log_index, entry.term)
+    return Position(site, entry.log_index, entry.term, crc32(last_write.command), last_write.log_index)
 
 
-def is_switchover(own: Sequence[Timeline], other: Sequence[Timeline]) -> bool:
+def is_switchover(local: Sequence[Timeline], remote: Sequence[Timeline]) -> bool:
     """Return whether the other site took over directly from this site's latest timeline, with all its writes."""
-    return len(other) > 1 and other[-2] == own[-1] and other[-1].is_exact
+    return len(remote) > 1 and remote[-2] == local[-1] and remote[-1].is_exact
 
 
-def find_surviving_position(site: str, own: Sequence[Timeline], winning: Sequence[Timeline]) -> Position | None:
+def find_surviving_position(
+    site: str, local: Sequence[Timeline], winning_history: Sequence[Timeline]
+) -> Position | None:
     """Return the entry in the log of `site` after which its writes are not in the winning history, if it is known."""
-    forks = [timeline.fork for timeline in winning if timeline not in own and timeline.fork.site == site]
-    abandoned = [timeline for timeline in own if timeline not in winning and timeline.number >= winning[0].number]
-    starts = [timeline.start for timeline in abandoned if timeline.site == site]
+    forks = [timeline.fork for timeline in winning_history if timeline not in local and timeline.fork.site == site]
+    abandoned_timelines = [
+        timeline
+        for timeline in local
+        if timeline not in winning_history and timeline.number >= winning_history[0].number
+    ]
+    starts = [timeline.start for timeline in abandoned_timelines if timeline.site == site]
     return min([*forks, *starts], key=lambda position: position.index, default=None)
 
 
 def has_write(timelines: Sequence[Timeline], applied: Position, site: str, index: int) -> bool:
     """Return whether a state with this history, which has applied the latest timeline up to `applied`, has a write."""
-    ends = [*(timeline.fork for timeline in timelines[1:]), applied]
+    end_positions = [*(timeline.fork for timeline in timelines[1:]), applied]
     return any(
         timeline.site == end.site == site
         and index <= end.index
         and (timeline.number == 1 or timeline.start.index < index)
-        for timeline, end in zip(timelines, ends, strict=False)
+        for timeline, end in zip(timelines, end_positions, strict=False)
     )

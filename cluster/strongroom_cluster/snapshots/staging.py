@@ -45,7 +45,7 @@ UPLOAD: Final = "upload"
 # Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
 SPARE_BYTES: Final = 1 << 30
 # Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
-_STRIDE_BYTES: Final = 16 << 20
+_SYNC_INTERVAL_BYTES: Final = 16 << 20
 
 _APPLIED: Final = Struct(">QQ")
 StoredCallback = Callable[[BaseException | None], None]
@@ -102,13 +102,13 @@ class StageDraft:
     """A state that is being staged. Only one thread may use it at a time."""
 
     def __init__(self, staged: Path, name: str) -> None:
-        self.folder = staged / name
-        self.whole = self.folder / _CHECKPOINT  # holds the state once it is finished
-        shutil.rmtree(self.folder, ignore_errors=True)
-        (self.folder / _LIVE).mkdir(mode=0o700, parents=True)
-        (self.folder / _CHECKPOINT).mkdir(mode=0o700)
-        self.store = LMDBBackend(self.folder / _CHECKPOINT)
-        self._bytes_since_check = _STRIDE_BYTES
+        self.directory = staged / name
+        self.finished_directory = self.directory / _CHECKPOINT  # holds the state once it is finished
+        shutil.rmtree(self.directory, ignore_errors=True)
+        (self.directory / _LIVE).mkdir(mode=0o700, parents=True)
+        (self.directory / _CHECKPOINT).mkdir(mode=0o700)
+        self.store = LMDBBackend(self.directory / _CHECKPOINT)
+        self._bytes_since_check = _SYNC_INTERVAL_BYTES
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
         """Append records, which must be in key order. Raises StagingRejected if the disk fills up."""
@@ -124,43 +124,43 @@ class StageDraft:
             self.store.apply(list(changes))
 
     def _check_space_if_due(self) -> None:
-        if self._bytes_since_check >= _STRIDE_BYTES:
+        if self._bytes_since_check >= _SYNC_INTERVAL_BYTES:
             self._bytes_since_check = 0
             self.store.sync()
-            require_space(self.folder)
+            require_space(self.directory)
 
     def free_bytes(self) -> int:
         """Return the free disk space."""
-        return shutil.disk_usage(self.folder).free
+        return shutil.disk_usage(self.directory).free
 
     def finish(self) -> None:
         """Create and sync both copies. Raises StagingRejected if the disk fills up."""
         self.store.sync()
         self.store.close()
-        file = self.folder / _CHECKPOINT / DATA_FILE
+        file = self.directory / _CHECKPOINT / DATA_FILE
         (file.parent / "lock.mdb").unlink(missing_ok=True)
-        require_space(self.folder, file.stat().st_size)
-        copy_file(file, self.folder / _LIVE / DATA_FILE)
+        require_space(self.directory, file.stat().st_size)
+        copy_file(file, self.directory / _LIVE / DATA_FILE)
         for part in (_CHECKPOINT, _LIVE):
-            sync_directory(self.folder / part)
-        sync_directory(self.folder)
+            sync_directory(self.directory / part)
+        sync_directory(self.directory)
 
     def discard(self) -> None:
         """Delete the draft. Idempotent."""
         self.store.close()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
 
 class FileStagedStates:
     """A node's staged states. Used on the event loop thread; copying and receiving run on a background thread."""
 
-    def __init__(self, folder: StoreDirectory, backend: LMDBBackend) -> None:
-        self._folder = folder.path
-        self.folder = folder.path / STAGED_DIRECTORY
-        self.folder.mkdir(mode=0o700, exist_ok=True)
+    def __init__(self, store_directory: StoreDirectory, backend: LMDBBackend) -> None:
+        self._store_directory = store_directory.path
+        self.directory = store_directory.path / STAGED_DIRECTORY
+        self.directory.mkdir(mode=0o700, exist_ok=True)
         self._backend = backend
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="stage")
-        self._held = {bytes.fromhex(path.name) for path in self.folder.iterdir() if _is_id(path.name)}
+        self._staged_ids = {bytes.fromhex(path.name) for path in self.directory.iterdir() if _is_id(path.name)}
         self._open: dict[bytes, _SharedStore] = {}
 
     def close(self) -> None:
@@ -173,7 +173,7 @@ class FileStagedStates:
 
     def has(self, stage: bytes) -> bool:
         """Return whether a state is completely staged."""
-        return stage in self._held
+        return stage in self._staged_ids
 
     def receive(self, stage: bytes) -> "StageReceiver":
         """Open a writer for an incoming state."""
@@ -184,22 +184,22 @@ class FileStagedStates:
         shared = self._open.get(stage)
         if shared is None:
             shared = self._open[stage] = _SharedStore(
-                self.folder / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
+                self.directory / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
             )
         return SnapshotStreamReader(shared.open_read_view(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
     def delete_except(self, stages: set[bytes]) -> None:
         """Delete all staged states except `stages`."""
-        for stage in self._held - stages:
-            self._held.discard(stage)
+        for stage in self._staged_ids - stages:
+            self._staged_ids.discard(stage)
             self._close_stage(stage)
-            self._executor.submit(shutil.rmtree, self.folder / stage.hex(), ignore_errors=True)
+            self._executor.submit(shutil.rmtree, self.directory / stage.hex(), ignore_errors=True)
 
     def adopt(self, draft: StageDraft, stage: bytes) -> None:
         """Store a finished draft under the ID `stage`."""
-        draft.folder.rename(self.folder / stage.hex())
-        sync_directory(self.folder)
-        self._held.add(stage)
+        draft.directory.rename(self.directory / stage.hex())
+        sync_directory(self.directory)
+        self._staged_ids.add(stage)
 
     def install(self, stage: bytes, index: int, term: int) -> None:
         """Replace the store with a staged state, as the effect of the entry at `index`.
@@ -208,19 +208,19 @@ class FileStagedStates:
         Raises StoreFull without changing the store if there is no space for the intent.
         """
         self._close_stage(stage)
-        source = self.folder / stage.hex()
+        source = self.directory / stage.hex()
         for part in (_CHECKPOINT, _LIVE):
             write_restore_metadata(source / part, self._backend, index, term)
-        write_intent(self._folder / INTENT, index)
-        target = self._folder / f"{CHECKPOINT_PREFIX}{index:020d}"
+        write_intent(self._store_directory / INTENT, index)
+        target = self._store_directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
         (source / _CHECKPOINT).rename(target)
-        sync_directory(self._folder)
+        sync_directory(self._store_directory)
         retired = self._backend.replace_with(source / _LIVE / DATA_FILE)
-        (self._folder / INTENT).unlink()
-        sync_directory(self._folder)
-        self._held.discard(stage)
-        self._executor.submit(_delete_replaced_files, self._folder, source, retired, index)
+        (self._store_directory / INTENT).unlink()
+        sync_directory(self._store_directory)
+        self._staged_ids.discard(stage)
+        self._executor.submit(_delete_replaced_files, self._store_directory, source, retired, index)
 
     def _close_stage(self, stage: bytes) -> None:
         shared = self._open.get(stage)
@@ -234,8 +234,8 @@ class FileStagedStates:
 class _SharedStore:
     """A staged store shared by several readers, because LMDB opens a file once per process. `closed` is called once."""
 
-    def __init__(self, folder: Path, closed: Callable[[], None]) -> None:
-        self._store = LMDBBackend(folder, read_only=True)
+    def __init__(self, directory: Path, closed: Callable[[], None]) -> None:
+        self._store = LMDBBackend(directory, read_only=True)
         self._closed = closed
         self._readers = 0
         self._is_open = True
@@ -289,7 +289,7 @@ class StageReceiver:
     def finish(self, stored: StoredCallback) -> None:
         """Verify the hash, sync the state and store it under its ID."""
 
-        def kept(error: BaseException | None) -> None:
+        def on_finished(error: BaseException | None) -> None:
             draft = self._draft
             if error is None and draft is not None and not self._is_closed:
                 try:
@@ -298,7 +298,7 @@ class StageReceiver:
                     error = failure
             stored(error)
 
-        _notify_when_done(self._executor.submit(self._finish_draft), kept)
+        _notify_when_done(self._executor.submit(self._finish_draft), on_finished)
 
     def close(self) -> None:
         """Discard the state unless it has been stored under its ID."""
@@ -309,7 +309,7 @@ class StageReceiver:
 
     def _put(self, data: bytes) -> None:
         if self._draft is None:
-            self._draft = StageDraft(self._stages.folder, _RECEIVED)
+            self._draft = StageDraft(self._stages.directory, _RECEIVED)
         records = self._parser.feed(data)
         if records:
             self._draft.append(records)
@@ -325,8 +325,8 @@ class StageReceiver:
             self._draft = None
 
 
-def _notify_when_done(work: Future[None], stored: StoredCallback) -> None:
-    asyncio.wrap_future(work).add_done_callback(lambda done: stored(done.exception()))
+def _notify_when_done(future: Future[None], stored: StoredCallback) -> None:
+    asyncio.wrap_future(future).add_done_callback(lambda finished: stored(finished.exception()))
 
 
 def write_restore_metadata(directory: Path, before: Backend, index: int, term: int) -> None:
@@ -361,8 +361,8 @@ def _delete_replaced_files(directory: Path, source: Path, retired: Path, index: 
     """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
     retired.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)
-    for older, path in list_checkpoints(directory).items():
-        if older < index:
+    for checkpoint_index, path in list_checkpoints(directory).items():
+        if checkpoint_index < index:
             shutil.rmtree(path, ignore_errors=True)
 
 

@@ -47,23 +47,23 @@ def stream_snapshot(items: Iterator[tuple[bytes, bytes]], index: int, term: int)
     head = _HEAD.pack(MAGIC, VERSION, index, term)
     digest.update(head)
     yield head
-    flat: list[bytes] = []
+    keys_and_records: list[bytes] = []
     size = 0
     for key, record in items:
-        flat += (key, record)
+        keys_and_records += (key, record)
         size += len(key) + len(record)
         if size >= BLOCK_BYTES:
-            yield _encode_block(flat, digest.update)
-            flat, size = [], 0
-    if flat:
-        yield _encode_block(flat, digest.update)
+            yield _encode_block(keys_and_records, digest.update)
+            keys_and_records, size = [], 0
+    if keys_and_records:
+        yield _encode_block(keys_and_records, digest.update)
     end = _LENGTH.pack(0)
     digest.update(end)
     yield end + digest.digest()
 
 
-def _encode_block(flat: list[bytes], update: Callable[[bytes], None]) -> bytes:
-    packed = _pack(flat)
+def _encode_block(keys_and_records: list[bytes], update: Callable[[bytes], None]) -> bytes:
+    packed = _pack(keys_and_records)
     block: bytes = _LENGTH.pack(len(packed)) + packed
     update(block)
     return block
@@ -80,9 +80,9 @@ class StreamSizeCounter:
 
     def add(self, key: bytes, record: bytes) -> None:
         """Count the next record."""
-        short, long = len(key), len(record)
-        self._payload += short + long
-        self._packed += short + long + _measure_bin_header(short) + _measure_bin_header(long)
+        key_bytes, record_bytes = len(key), len(record)
+        self._payload += key_bytes + record_bytes
+        self._packed += key_bytes + record_bytes + _measure_bin_header(key_bytes) + _measure_bin_header(record_bytes)
         self._parts += 2
         if self._payload >= BLOCK_BYTES:
             self._close_block()
@@ -94,8 +94,8 @@ class StreamSizeCounter:
         return self.size + _LENGTH.size + hashlib.sha256().digest_size
 
     def _close_block(self) -> None:
-        mark = 1 if self._parts < 1 << 4 else 3 if self._parts < 1 << 16 else 5
-        self.size += _LENGTH.size + mark + self._packed
+        header_bytes = 1 if self._parts < 1 << 4 else 3 if self._parts < 1 << 16 else 5
+        self.size += _LENGTH.size + header_bytes + self._packed
         self._parts = self._payload = self._packed = 0
 
 
@@ -159,12 +159,16 @@ class SnapshotParser:
 
     def _decode_records(self, packed: bytes) -> list[tuple[bytes, bytes]]:
         try:
-            flat = msgpack.unpackb(packed, use_list=True, max_ext_len=0, max_map_len=0, max_str_len=0)
+            keys_and_records = msgpack.unpackb(packed, use_list=True, max_ext_len=0, max_map_len=0, max_str_len=0)
         except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
             raise SnapshotInvalid("a block is not readable") from error
-        if type(flat) is not list or len(flat) % 2 or not all(type(part) is bytes and part for part in flat):
+        if (
+            type(keys_and_records) is not list
+            or len(keys_and_records) % 2
+            or not all(type(part) is bytes and part for part in keys_and_records)
+        ):
             raise SnapshotInvalid("a block has a wrong shape")
-        records = list(zip(flat[::2], flat[1::2], strict=True))
+        records = list(zip(keys_and_records[::2], keys_and_records[1::2], strict=True))
         for key, _ in records:
             if key <= self._last_key:
                 raise SnapshotInvalid("keys are not in order")
@@ -200,10 +204,10 @@ class SnapshotStreamReader:
                 self._is_done = True
             else:
                 self._buffer += chunk
-            spare = offset - self._window_bytes - self._buffer_offset
-            if spare > 0:
-                del self._buffer[:spare]
-                self._buffer_offset += spare
+            excess_bytes = offset - self._window_bytes - self._buffer_offset
+            if excess_bytes > 0:
+                del self._buffer[:excess_bytes]
+                self._buffer_offset += excess_bytes
         start = offset - self._buffer_offset
         data = bytes(self._buffer[start : start + size])
         return data, self._is_done and start + size >= len(self._buffer)

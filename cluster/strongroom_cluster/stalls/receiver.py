@@ -13,9 +13,9 @@ from strongroom_cluster.tls.rejections import RejectionLog
 class NoticeReceiver:
     """Holds one connection from each peer's reporter, and calls `on_notice` with the peer's ID and term."""
 
-    def __init__(self, on_notice: Callable[[str, int], None], refusals: RejectionLog) -> None:
+    def __init__(self, on_notice: Callable[[str, int], None], rejection_log: RejectionLog) -> None:
         self.on_notice = on_notice
-        self.refusals = refusals
+        self.rejection_log = rejection_log
         self._transports: dict[str, asyncio.Transport] = {}
 
     @property
@@ -69,7 +69,7 @@ class _NoticeLink(asyncio.Protocol):
         try:
             self._peer, _ = identify_peer(transport.get_extra_info("ssl_object"), {PROTOCOL: 1})
         except CertificateInvalid as error:
-            self._owner.refusals.report_rejection(str(error), str(transport.get_extra_info("peername")))
+            self._owner.rejection_log.report_rejection(str(error), str(transport.get_extra_info("peername")))
             self._transport.abort()
         else:
             self._owner.register_link(self._peer, self._transport)

@@ -76,25 +76,25 @@ class StallReporter:
     def _connect(self, address: str) -> ssl.SSLSocket:
         """Connect to a node of this cluster. Which one it is does not matter, because a notice is no secret."""
         host, _, port = address.rpartition(":")
-        with socket.create_connection((host.strip("[]"), int(port)), SOCKET_TIMEOUT_SECONDS) as plain:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with socket.create_connection((host.strip("[]"), int(port)), SOCKET_TIMEOUT_SECONDS) as tcp_socket:
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # The connection is idle between stalls, so only keepalives show in time that it is broken.
-            plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MILLISECONDS_MAX)
-            return self._context.wrap_socket(plain, server_hostname="strongroom")
+            tcp_socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MILLISECONDS_MAX)
+            return self._context.wrap_socket(tcp_socket, server_hostname="strongroom")
 
     def _send_notices(self, connection: ssl.SSLSocket) -> None:
         """Send notices whenever they are due, until the peer closes the connection."""
         closed = select.poll()
         closed.register(connection, select.POLLIN)
         while True:
-            silence = self._pulse.silence_seconds
+            silence_seconds = self._pulse.silence_seconds
             term = self._pulse.term
-            if term and is_tolerated_stall(silence) and not is_paused(self._status):
+            if term and is_tolerated_stall(silence_seconds) and not is_paused(self._status):
                 connection.sendall(NOTICE.pack(term))
-            if closed.poll(compute_check_delay(silence) * 1000):
+            if closed.poll(compute_check_delay(silence_seconds) * 1000):
                 return
 
 

@@ -54,8 +54,8 @@ class ReporterSupervisor:
         self._process: subprocess.Popen[bytes] | None = None
         self._input: socket.socket | None = None  # the reporter exits when this is closed
         self._pulse: Pulse | None = None
-        self._beating: asyncio.TimerHandle | None = None
-        self._checking: asyncio.TimerHandle | None = None
+        self._beat_handle: asyncio.TimerHandle | None = None
+        self._check_handle: asyncio.TimerHandle | None = None
 
     @property
     def pid(self) -> int | None:
@@ -77,8 +77,8 @@ class ReporterSupervisor:
 
     def close(self) -> None:
         """Stop the reporter. Idempotent."""
-        if self._checking is not None:
-            self._checking.cancel()
+        if self._check_handle is not None:
+            self._check_handle.cancel()
         self._stop_reporter()
 
     def _check(self) -> None:
@@ -89,7 +89,7 @@ class ReporterSupervisor:
             self._stop_reporter()
             delay = RESTART_DELAY_SECONDS
             _log.warning("stall reporter failed; a stall can cause an election until it restarts", reason=str(error))
-        self._checking = asyncio.get_running_loop().call_later(delay, self._check)
+        self._check_handle = asyncio.get_running_loop().call_later(delay, self._check)
 
     def _update_reporter(self) -> None:
         if self._process is not None and self._process.poll() is not None:
@@ -121,11 +121,11 @@ class ReporterSupervisor:
 
     def _beat_periodically(self) -> None:
         self.beat()
-        self._beating = asyncio.get_running_loop().call_later(BEAT_INTERVAL_SECONDS, self._beat_periodically)
+        self._beat_handle = asyncio.get_running_loop().call_later(BEAT_INTERVAL_SECONDS, self._beat_periodically)
 
     def _stop_reporter(self) -> None:
-        if self._beating is not None:
-            self._beating.cancel()
+        if self._beat_handle is not None:
+            self._beat_handle.cancel()
         if self._process is not None:
             self._process.kill()
             self._process.wait()

@@ -26,7 +26,7 @@ NODE_VALIDITY_DAYS: Final = 30
 # Grace period for a member to reconnect with its current certificate after the CA of its old one is retired.
 TLS_SHUTDOWN_SECONDS: Final = 5.0
 # Tolerated clock skew between nodes. Backdating does not help an attacker: the key did not exist before issuance.
-_SKEW: Final = dt.timedelta(days=1)
+_CLOCK_SKEW: Final = dt.timedelta(days=1)
 
 
 class CertificateInvalid(ClusterError):
@@ -52,7 +52,7 @@ def generate_ca(now: float) -> ClusterCA:
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(issued_at - _SKEW)
+        .not_valid_before(issued_at - _CLOCK_SKEW)
         .not_valid_after(issued_at + dt.timedelta(days=CA_VALIDITY_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_build_key_usage(signs_certificates=True), critical=True)
@@ -62,10 +62,10 @@ def generate_ca(now: float) -> ClusterCA:
     return ClusterCA(certificate.public_bytes(serialization.Encoding.PEM), _encode_key(key))
 
 
-def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, also_trusted: bytes = b"") -> NodeCredentials:
+def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, other_ca: bytes = b"") -> NodeCredentials:
     """Issue a node certificate that is valid for 30 days and should be renewed halfway through.
 
-    During a CA rotation, `also_trusted` is the other CA's certificate. First every node trusts both CAs, then every
+    During a CA rotation, `other_ca` is the other CA's certificate. First every node trusts both CAs, then every
     node gets a certificate from the new CA, and then the old CA is removed.
     """
     issuer = x509.load_pem_x509_certificate(ca.certificate)
@@ -80,7 +80,7 @@ def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, also_trus
         .issuer_name(issuer.subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(issued_at - _SKEW)
+        .not_valid_before(issued_at - _CLOCK_SKEW)
         .not_valid_after(min(issued_at + dt.timedelta(days=NODE_VALIDITY_DAYS), issuer.not_valid_after_utc))
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(node_id)]), critical=True)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
@@ -92,7 +92,7 @@ def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, also_trus
         .sign(issuer_key, hashes.SHA256())
     )
     pem = certificate.public_bytes(serialization.Encoding.PEM)
-    return NodeCredentials(pem, _encode_key(key), ca.certificate + also_trusted)
+    return NodeCredentials(pem, _encode_key(key), ca.certificate + other_ca)
 
 
 def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
@@ -102,8 +102,8 @@ def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
     it.
     """
     certificate = x509.load_pem_x509_certificate(credentials.certificate)
-    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    return not begin <= _to_datetime(now) < begin + (end - begin) / 2
+    not_before, not_after = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    return not not_before <= _to_datetime(now) < not_before + (not_after - not_before) / 2
 
 
 def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
@@ -111,14 +111,14 @@ def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str
 
     Raises CertificateInvalid unless the certificate names exactly one node and one of `protocols` was negotiated.
     """
-    chosen = protocols.get(tls.selected_alpn_protocol() or "")
-    if chosen is None:
+    peer_format = protocols.get(tls.selected_alpn_protocol() or "")
+    if peer_format is None:
         raise CertificateInvalid("the other side speaks another protocol or version")
     certificate = tls.getpeercert() or {}
     names = certificate.get("subjectAltName", ())
     match names:
         case (("DNS", str(name)),) if name:
-            return name, chosen
+            return name, peer_format
         case _:
             raise CertificateInvalid("a certificate does not name exactly one node")
 
@@ -129,10 +129,10 @@ def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:
     Connections last for days, so check again whenever a CA is retired. A connection without TLS comes from one of this
     node's own processes and is trusted.
     """
-    shown = None if tls is None else tls.getpeercert(binary_form=True)
-    if shown is None:
+    der = None if tls is None else tls.getpeercert(binary_form=True)
+    if der is None:
         return tls is None
-    certificate = x509.load_der_x509_certificate(shown)
+    certificate = x509.load_der_x509_certificate(der)
     for ca in x509.load_pem_x509_certificates(trusted):
         with suppress(ValueError, TypeError, InvalidSignature):
             certificate.verify_directly_issued_by(ca)

@@ -29,7 +29,7 @@ class RejectionLog:
         self._logged += 1
         return self._logged <= LOGGED_MAX
 
-    def report_rejection(self, reason: str, who: str) -> None:
+    def report_rejection(self, reason: str, remote_address: str) -> None:
         """Count a rejection and log it unless the rate limit is exceeded."""
         if self.count_rejection(asyncio.get_running_loop().time()):
-            _log.warning(self._event, reason=reason, peer=who, rejected=self.count)
+            _log.warning(self._event, reason=reason, peer=remote_address, rejected=self.count)

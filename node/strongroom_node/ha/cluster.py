@@ -190,13 +190,13 @@ class RaftCluster(ClusterComponents):
         if (
             is_moved
             and node_id != self.facts.node_id
-            and not await has_left_address(self.store.peering, node_id, member_address, record)
+            and not await has_left_address(self.store.peer_connections, node_id, member_address, record)
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
         members = self.log.members.addresses
         if is_moved and (
-            other := await find_member_at(self.store.peering, self.facts.node_id, node_id, address, members)
+            other := await find_member_at(self.store.peer_connections, self.facts.node_id, node_id, address, members)
         ):
             _log.warning(
                 "address change ignored: cluster_addr belongs to another member",
@@ -315,8 +315,8 @@ class RaftCluster(ClusterComponents):
     def _read_status(self) -> NodeStatus:
         return NodeStatus(
             applied_index=self.log.applied_index,
-            disk_status=DISK_STATUSES[self.log.core.space.room],
-            disk_free_bytes=measure_free_bytes(self.store.folder),
+            disk_status=DISK_STATUSES[self.log.core.space.disk_status],
+            disk_free_bytes=measure_free_bytes(self.store.directory),
         )
 
     async def transfer_leadership(self) -> bool:

@@ -108,7 +108,7 @@ class ClusterCAStore:
         chosen = find_signing_ca(authorities)
         others = b"".join(each.certificate for each in authorities if each is not chosen)
         ca = ClusterCA(chosen.certificate, SecretBytes(chosen.key))
-        return issue_node_certificate(ca, node_id, self._now(), also_trusted=others)
+        return issue_node_certificate(ca, node_id, self._now(), other_ca=others)
 
     def add_trust_report(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""

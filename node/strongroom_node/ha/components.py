@@ -56,7 +56,7 @@ class _MemberStore(ClusterStore, Protocol):
     def log(self) -> _MemberLog: ...
 
     @property
-    def folder(self) -> Path: ...
+    def directory(self) -> Path: ...
 
     @property
     def traces(self) -> RequestTraces: ...
@@ -86,9 +86,9 @@ class ClusterComponents(ABC):
         self.succession = RootKeyDistributor(store, self._lock_out)
         self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.origin, now)
-        self.verifier = SnapshotVerifier(store.folder, "upload", hooks.seal_facts)
-        auto_verifier = SnapshotVerifier(store.folder, "auto", hooks.seal_facts)
-        folders = AllowedDirectories(store.folder, facts.snapshot_dirs)
+        self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_facts)
+        auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_facts)
+        folders = AllowedDirectories(store.directory, facts.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, auto_verifier, folders, hooks.observer, now)
         self._certificate = NodeCertificate(self.authority, facts.node_id, store.connect, now)
         self._own = build_own_record(facts.api_address, facts.cluster_address, facts.version)

@@ -265,7 +265,7 @@ class Drills:
         return f"another node failed: {format_nodes(unreachable, standbys)}" if unreachable else ""
 
     async def _find_unreachable(self, standbys: Mapping[str, str]) -> list[str]:
-        probe = self._cluster.store.peering.probe
+        probe = self._cluster.store.peer_connections.probe
         async with asyncio.TaskGroup() as group:
             probes = {
                 node_id: group.create_task(probe(node_id, address, ADDRESS_QUERY, PROBE_TIMEOUT_SECONDS))

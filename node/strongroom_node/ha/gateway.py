@@ -228,7 +228,7 @@ class Gateway:
         """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
         active_term, era = request.lead, self._log.era
         return (
-            RequestWrites(era, request=request.id, is_over=lambda: self._log.active_term != active_term)
+            RequestWrites(era, request=request.id, has_lost_leadership=lambda: self._log.active_term != active_term)
             if active_term
             else RequestWrites(era)
         )

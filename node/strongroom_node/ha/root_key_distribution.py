@@ -141,7 +141,9 @@ class RootKeyDistributor:
         """Send a message to a member and return whether it was handled successfully."""
         address = self._store.log.members.addresses.get(node_id, "")
         try:
-            response = await self._store.peering.forward(node_id, address, header, payload, PEER_TIMEOUT_SECONDS)
+            response = await self._store.peer_connections.forward(
+                node_id, address, header, payload, PEER_TIMEOUT_SECONDS
+            )
         except (ForwardRejected, ForwardOutcomeUnknown) as error:
             _log.debug("member is unreachable", node_id=node_id, reason=str(error))
             return False

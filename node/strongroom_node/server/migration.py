@@ -83,11 +83,13 @@ async def _copy_storage(
 ) -> str:
     on_progress(0, 0)
     async with TRANSFERS[source[0]].state(source[1]) as exported:
-        state = exported._replace(moment=_CountingView(exported.moment, on_progress))
+        state = exported._replace(view=_CountingView(exported.view, on_progress))
         if not sum(1 for _ in state.records()):  # the index of an empty database counts the start of our own term
             raise ConfigInvalid("the source is empty")
         await TRANSFERS[destination[0]].fill(destination[1], state)
-        return f'Everything up to entry {state.at} of storage "{source[0]}" is in storage "{destination[0]}" now.'
+        return (
+            f'Everything up to entry {state.log_index} of storage "{source[0]}" is in storage "{destination[0]}" now.'
+        )
 
 
 def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]:

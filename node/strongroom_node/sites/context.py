@@ -145,7 +145,7 @@ class SiteContext:
             entries = await self.history.read_after(index, (position.index - index) * ENTRY_OVERHEAD_BYTES)
             if not entries or not all(map(position.matches, entries)):
                 return False
-            index = entries[-1].at
+            index = entries[-1].log_index
         return True
 
     def get_keyring(self) -> Keyring:

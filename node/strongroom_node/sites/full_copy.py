@@ -115,8 +115,8 @@ def _carry_local_records(barrier: Barrier, keyring: Keyring, index: int, values:
 
 async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
-    folder = context.config.folder or archives.restorer.folder.parent
-    path = folder / f"before-copy-{context.history.end.at}.snap"
+    folder = context.config.folder or archives.restorer.directory.parent
+    path = folder / f"before-copy-{context.history.end.log_index}.snap"
     with closing(IOThread("snapshot")) as thread:
         await _write_snapshot(archives, path, thread)
     report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.cluster.node_id)

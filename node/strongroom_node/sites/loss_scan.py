@@ -71,7 +71,7 @@ async def _read_changed_keys(context: SiteContext, surviving: Position) -> dict[
     keys: dict[bytes, None] = {}
     while entries := await history.read_after(index, _READ_BYTES_MAX):
         keys.update((key, None) for key, _ in merge_shared_operations(entry.command or b"" for entry in entries))
-        index = entries[-1].at
+        index = entries[-1].log_index
         await asyncio.sleep(0)
     return keys
 

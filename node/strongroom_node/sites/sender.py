@@ -55,7 +55,7 @@ class LogSender:
         """Return the commands after a position, without their local records. Raises BadRequest."""
         context, history, position = self._context, self._context.history, pull.position
         phase = await self._confirm_source(link)
-        end, now = history.end.at, context.now()
+        end, now = history.end.log_index, context.now()
         if position.site != context.site_id:
             return Shipment("truncated", phase=phase)
         context.get_contact(link.id).index = position.index

@@ -33,12 +33,12 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "ha.rpc.client.forward.errors": lambda: stats.forwards_failed,
         "ha.rpc.client.forward.unknown": lambda: cluster.gateway.unknown,
         "raft.apply": lambda: stats.proposed,
-        "raft.apply.refused": lambda: stats.refused,
+        "raft.apply.refused": lambda: stats.rejected,
         "raft.apply.undecided": lambda: stats.undecided,
-        "raft.connections.refused": lambda: store.peering.refusals.count,
-        "raft.read.refused": lambda: stats.reads_refused,
+        "raft.connections.refused": lambda: store.peer_connections.rejection_log.count,
+        "raft.read.refused": lambda: stats.reads_rejected,
         "raft.state.candidate": lambda: stats.elections_started,
-        "raft.state.follower": lambda: stats.followed,
+        "raft.state.follower": lambda: stats.leaders_followed,
         "raft.state.leader": lambda: stats.elections_won,
         "raft.transition.heartbeat_timeout": lambda: stats.heartbeats_missed,
         "raft.transition.leader_lease_timeout": lambda: stats.quorums_lost,
@@ -53,11 +53,11 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
 def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -> Iterator[MetricReading]:
     """Yield the readings for one scrape. All but the snapshot metrics are also available while sealed."""
     log = store.log
-    yield MetricReading("ha.rpc.client.forward.in_flight", store.peering.forwarded_waiting)
-    yield MetricReading("ha.rpc.server.forward.in_flight", store.peering.forwarded_running)
+    yield MetricReading("ha.rpc.client.forward.in_flight", store.peer_connections.forwarded_waiting)
+    yield MetricReading("ha.rpc.server.forward.in_flight", store.peer_connections.forwarded_running)
     yield MetricReading("raft.apply.waiting", store.group.waiting)
     yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
-    yield MetricReading("raft.disk.full", 1.0 if log.core.space.room else 0.0)
+    yield MetricReading("raft.disk.full", 1.0 if log.core.space.disk_status else 0.0)
     yield MetricReading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.sync_entries))
     yield MetricReading("raft.peers", len(log.members.addresses))
     yield MetricReading("raft_storage.stats.commit_index", log.core.raft.commit_index)

@@ -114,14 +114,14 @@ def test_empty_store_can_be_archived():
 def test_writer_yields_empty_chunks_while_it_measures_the_state(monkeypatch):
     from strongroom_cluster.archive import writer
 
-    monkeypatch.setattr(writer, "_MEASURED_BYTES", 100)
+    monkeypatch.setattr(writer, "_KEEPALIVE_INTERVAL_BYTES", 100)
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
     chunks = list(
         ArchiveWriter(
             create_backend().open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.SumsSealer(ROOT_KEY)
         ).iter_chunks()
     )
-    assert sum(chunk == writer._NOTHING for chunk in chunks) > 50
+    assert sum(chunk == writer._EMPTY_BLOCK for chunk in chunks) > 50
     assert sorted(SnapshotParser().feed(extract_files(b"".join(chunks))["state.bin"]))[1:] == sorted(RECORDS.items())
     assert read_archive(b"".join(chunks))[0].index == 77
 

@@ -250,7 +250,7 @@ async def test_records_of_the_current_cluster_are_carried_over(stage, rotates):
     await put(store, "core/raft/authorities", b"archive's")
     data = build_archive(store)
     carried = {"core/raft/authorities": b"today's", "core/raft/nodes/new": b"there"}
-    stage.unpack(data, own=(b"core/raft/nodes/",), carried=carried)
+    stage.unpack(data, local_prefixes=(b"core/raft/nodes/",), overrides=carried)
     view = stage.barrier().view("core/raft/")
     assert view.get("authorities") == b"today's"
     assert view.walk("nodes/") == ["new"]
@@ -263,7 +263,9 @@ async def test_no_records_are_carried_over_with_another_root_key(stage):
     await put(store, "core/raft/nodes/old", b"gone")
     await put(store, "core/raft/authorities", b"archive's")
     carried = {"core/raft/authorities": b"today's"}
-    stage.unpack(build_archive(store, OTHER_ROOT), own=(b"core/raft/nodes/",), carried=carried, is_forced=True)
+    stage.unpack(
+        build_archive(store, OTHER_ROOT), local_prefixes=(b"core/raft/nodes/",), overrides=carried, is_forced=True
+    )
     view = stage.barrier(OTHER_ROOT).view("core/raft/")
     assert view.get("authorities") == b"archive's"
     assert view.walk("nodes/") == []

@@ -18,8 +18,8 @@ class FakeDatabase:
     is_open = True
 
     def __init__(self, entry=None):
-        self.audible = asyncio.Event()
-        self.audible.set()
+        self.unmuted = asyncio.Event()
+        self.unmuted.set()
         self.term = TERM - 1
         self.entry = entry
 

@@ -18,8 +18,8 @@ class FakeDatabase:
     history = "h"
 
     def __init__(self, term=7, last_index=0, pages=()):
-        self.audible = asyncio.Event()
-        self.audible.set()
+        self.unmuted = asyncio.Event()
+        self.unmuted.set()
         self.row = LeaderRow(term, "a", "a:1", 0.0, True, last_index)
         self.pages = list(pages)
         self.on_query = lambda: None
@@ -30,8 +30,8 @@ class FakeDatabase:
     def record_format(self, _format):
         pass
 
-    async def read_leader_row(self, *, proves):
-        assert proves
+    async def read_leader_row(self, *, verify_primary):
+        assert verify_primary
         self.on_query()
         return self.row
 
@@ -55,7 +55,7 @@ class FakeCopy:
 def create_log(database, lease):
     copy = FakeCopy()
     copy.machine.applied_index = 5
-    log = DatabaseLog(database, copy, lease, "a", on_failure=pytest.fail, load=pytest.fail, cleaning=None)
+    log = DatabaseLog(database, copy, lease, "a", on_failure=pytest.fail, load=pytest.fail, compactor=None)
     log._on_applied()
     return log
 

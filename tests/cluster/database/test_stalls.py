@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from strongroom_cluster.database.decision import NOTICE_TTL_SECONDS, LeaderRow, StallNotice, excuse_stall
+from strongroom_cluster.database.decision import NOTICE_TTL_SECONDS, LeaderRow, StallNotice, extend_lease_for_stall
 
 EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_connected=True, last_index=1)
 
@@ -20,7 +20,7 @@ EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_c
     ],
 )
 def test_only_a_fresh_notice_of_the_holder_extends_the_lease(notice, silence_seconds):
-    assert excuse_stall(EXPIRED, notice, 100.0).silence_seconds == silence_seconds
+    assert extend_lease_for_stall(EXPIRED, notice, 100.0).silence_seconds == silence_seconds
 
 
 @pytest.mark.integration

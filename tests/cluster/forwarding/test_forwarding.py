@@ -46,7 +46,7 @@ class ActiveNode:
             0,
             dict.fromkeys(PROTOCOLS, self.receiver.create_link),
             issue_node_certificate(CA, name, time.time()),
-            self.receiver.refusals,
+            self.receiver.rejection_log,
             handshake_seconds_max=0.5,
         )
         self.listener.start()
@@ -224,7 +224,7 @@ async def test_shutdown_rejects_new_requests_and_finishes_running_ones(
 ) -> None:
     in_flight = await start_request(active, standby, do="wait")
     close_task = asyncio.ensure_future(active.close(5))
-    await wait_until(lambda: active.receiver.is_leaving)
+    await wait_until(lambda: active.receiver.is_closing)
     # The sender has not read the shutdown frame yet, so the receiver must reject this request.
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
@@ -314,7 +314,7 @@ async def test_requests_in_flight_and_waiting_are_bounded(
     assert (await waiting[1]).payload == b"1"
     await asyncio.gather(*held)
     assert standby.in_flight_count == 0
-    assert standby._flight._bytes == 0
+    assert standby._in_flight_limit._bytes == 0
 
 
 async def test_bytes_in_flight_are_bounded(active: ActiveNode, standby: ForwardSender, monkeypatch) -> None:
@@ -364,7 +364,7 @@ async def test_request_is_not_sent_to_a_node_with_another_id(active: ActiveNode,
 def create_client_context(
     name: str = "n2", ca=CA, now: float | None = None, alpn: str = next(iter(PROTOCOLS))
 ) -> ssl.SSLContext:
-    credentials = issue_node_certificate(ca, name, now or time.time(), also_trusted=CA.certificate)
+    credentials = issue_node_certificate(ca, name, now or time.time(), other_ca=CA.certificate)
     return create_tls_context(credentials, is_server=False, protocols=[alpn] if alpn else [])
 
 
@@ -415,7 +415,7 @@ REQUEST_FRAME = encode(RequestFrame(1, 1000, {}, b"x"))
 async def test_invalid_connection_is_rejected_and_logged(active: ActiveNode, tls, data: bytes, reason: str) -> None:
     with capture_logs() as logs:
         await send_raw(active, tls(), data)
-        await wait_until(lambda: active.receiver.refusals.count)
+        await wait_until(lambda: active.receiver.rejection_log.count)
     reasons = [entry["reason"] for entry in logs if entry["event"] == "cluster connection rejected"]
     assert len(reasons) == 1
     assert reason in reasons[0]
@@ -426,7 +426,7 @@ async def test_invalid_connection_is_rejected_and_logged(active: ActiveNode, tls
 async def test_plaintext_connection_is_rejected(active: ActiveNode) -> None:
     _, writer = await asyncio.open_connection(HOST, active.listener.port)
     writer.write(b"GET / HTTP/1.1\r\n\r\n")
-    await wait_until(lambda: active.receiver.refusals.count)
+    await wait_until(lambda: active.receiver.rejection_log.count)
     writer.close()
 
 
@@ -434,7 +434,7 @@ async def test_plaintext_connection_is_rejected(active: ActiveNode) -> None:
 async def test_pending_handshakes_are_bounded(active: ActiveNode, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_MAX", 2)
     writers = [(await asyncio.open_connection(HOST, active.listener.port))[1] for _ in range(5)]
-    await wait_until(lambda: active.receiver.refusals.count == 5)
+    await wait_until(lambda: active.receiver.rejection_log.count == 5)
     for writer in writers:
         writer.close()
     await wait_until(lambda: not active.listener._handshakes)
@@ -483,4 +483,4 @@ async def test_server_that_violates_the_protocol_is_rejected(standby: ForwardSen
     async with LoopbackServer(respond, ssl=tls) as server:
         with capture_logs(), pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
-    assert standby.refusals.count == 1
+    assert standby.rejection_log.count == 1

@@ -60,7 +60,7 @@ async def test_takeover_waits_for_an_append_in_flight(harness, database_server, 
     assert (await new.find_entry(count)).term == term
     assert await append_task
     assert not await old.append(term, count + 1, [b"late"] * count)
-    assert (await new.read_leader_row(proves=True)).last_index == count
+    assert (await new.read_leader_row(verify_primary=True)).last_index == count
 
 
 async def test_former_leader_cannot_modify_the_tables(sessions):
@@ -72,7 +72,7 @@ async def test_former_leader_cannot_modify_the_tables(sessions):
     assert not await old.commit_snapshot(term, StoredSnapshot(1, 5, term, 1))
     assert not await old.delete_orphaned_parts(term, [])
     await old.release(term)
-    assert (await new.read_leader_row(proves=False)).holder == "a"
+    assert (await new.read_leader_row(verify_primary=False)).holder == "a"
     assert not await new.commit_snapshot(new_term, StoredSnapshot(1, 5, term, 2)), "a part is missing"
     assert not await new.delete_orphaned_parts(new_term, [1])
     assert await new.delete_orphaned_parts(new_term, [2])
@@ -82,11 +82,11 @@ async def test_leadership_is_free_once_the_session_of_its_term_closes(sessions, 
     monkeypatch.setattr(session_module, "LEASE_SECONDS", 3600)
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
-    assert (await new.read_leader_row(proves=False)).is_connected
+    assert (await new.read_leader_row(verify_primary=False)).is_connected
     assert not await new.take_leadership(term, "b:1")
     old.terminate()
     async with asyncio.timeout(20):
-        while (await new.read_leader_row(proves=False)).is_connected:
+        while (await new.read_leader_row(verify_primary=False)).is_connected:
             await asyncio.sleep(0.005)
     assert await new.take_leadership(term, "b:1") > term
 
@@ -202,7 +202,7 @@ async def test_a_read_only_server_counts_as_unreachable(sessions, database_serve
 async def test_raise_term_skips_a_term_whose_lock_is_held(sessions, monkeypatch):
     leader, competitor = sessions
     term = await leader.take_leadership(0, "a:1")
-    await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.name_term(term + 1)}, 0)")
+    await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.build_term_name(term + 1)}, 0)")
     random_steps = iter([bytes(8), (5).to_bytes(8)])
     monkeypatch.setattr(session_module, "random_bytes", lambda _count: next(random_steps))
     assert await leader.raise_term(term) == term + 6

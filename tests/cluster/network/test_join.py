@@ -174,7 +174,7 @@ def test_challenge_flood_uses_no_memory_and_blocks_no_join(challenger: JoinChall
     monkeypatch.setattr(joining, "CHALLENGES_PER_SALT_MAX", 3000)
     challenge = challenger.issue_challenge("n4", 100.0)
     assert len({challenger.issue_challenge("n4", 100.0) for _ in range(4000)}) == 4000
-    assert not challenger._answered
+    assert not challenger._solved_challenges
     assert len(challenger._salts) == 2
     challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 130.0)
 
@@ -191,7 +191,7 @@ def test_replay_cache_of_solved_challenges_is_bounded(challenger: JoinChallenger
     with pytest.raises(JoinRejected, match="too many"):
         join(101.0)
     join(100.0 + CHALLENGE_TTL_SECONDS)
-    assert len(challenger._answered) == 1
+    assert len(challenger._solved_challenges) == 1
 
 
 def test_wiped_challenger_issues_and_verifies_nothing(challenger: JoinChallenger) -> None:

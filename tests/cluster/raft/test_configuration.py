@@ -102,4 +102,4 @@ def test_not_member_report_of_a_learner_does_not_count():
     paused = PausedCluster(2, learners=1)
     node = paused.followers[0]
     node.receive(paused.learners[0].name, wire.NotMember())
-    assert not node.configuration.disowned_by
+    assert not node.configuration.excluded_by

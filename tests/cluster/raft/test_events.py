@@ -41,7 +41,7 @@ def test_manual_lists_exactly_the_raft_events() -> None:
     assert [name for name, *_ in rows] == [event.value for event in EVENTS]
     assert list(EVENTS) == list(RaftEvent)
     for (_, meaning, level), description in zip(rows, EVENTS.values(), strict=True):
-        assert (meaning, level) == (description.meaning, description.level)
+        assert (meaning, level) == (description.description, description.level)
 
 
 def test_event_names_are_lower_case_without_a_period() -> None:

@@ -41,7 +41,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     assert stats.elections_started >= stats.elections_won >= 1
     assert stats.read_seconds.count == 5
     assert 0 < stats.read_rounds <= 9
-    assert (stats.reads_refused, stats.refused, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)
+    assert (stats.reads_rejected, stats.rejected, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)
     for store in cluster.stores.values():
         node_stats = store.log.stats
         assert node_stats.applied == node_stats.apply_entries.total >= stats.proposed
@@ -49,7 +49,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
         assert node_stats.sync_entries.total >= stats.proposed
         assert node_stats.sync_seconds.count == node_stats.sync_entries.count
     for store in others:
-        assert (store.log.stats.refused, store.log.stats.followed >= 1) == (1, True)
+        assert (store.log.stats.rejected, store.log.stats.leaders_followed >= 1) == (1, True)
         assert store.log.stats.traffic.keys() == cluster.stores.keys() - {store.settings.node_id}
     sent = {peer: traffic.bytes_sent for peer, traffic in stats.traffic.items()}
     assert all(size > 1000 for size in sent.values())

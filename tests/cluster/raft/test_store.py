@@ -154,7 +154,7 @@ async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     assert await store.log.read_index() == store.applied_index
-    assert not store.peering.is_open
+    assert not store.peer_connections.is_open
     await store.close()
     await store.close()
 
@@ -264,7 +264,7 @@ async def test_node_leaves_the_cluster_and_rejoins(cluster):
     name = next(key for key, store in cluster.stores.items() if store is leader)
     others = [key for key in cluster.stores if key != name]
     await leader.leave()
-    assert not leader.peering.is_open
+    assert not leader.peer_connections.is_open
     assert not leader.group.is_active
     assert read(leader, 4) is not None  # it can still be read
     with pytest.raises(ProposalRejected):

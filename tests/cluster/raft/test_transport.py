@@ -71,7 +71,7 @@ class ListeningTransport(MTLSTransport):
             0,
             dict.fromkeys(PROTOCOLS, self.create_link),
             self.credentials,
-            self.refusals,
+            self.rejection_log,
             handshake_seconds_max=0.5,
         )
 
@@ -135,7 +135,7 @@ def build_frame(body: bytes) -> bytes:
 def create_client_context(
     name: str = "n2", ca=CA, now: float | None = None, protocols=tuple(PROTOCOLS)
 ) -> ssl.SSLContext:
-    credentials = issue_node_certificate(ca, name, now or time.time(), also_trusted=CA.certificate)
+    credentials = issue_node_certificate(ca, name, now or time.time(), other_ca=CA.certificate)
     return create_tls_context(credentials, is_server=False, protocols=protocols)
 
 
@@ -146,7 +146,7 @@ async def assert_rejected(
     with capture_logs() as logs:
         await send_raw(server_transport, context, data)
         async with asyncio.timeout(60):
-            while server_transport.refusals.count == 0:
+            while server_transport.rejection_log.count == 0:
                 await asyncio.sleep(0.005)
     assert not recorder.messages
     reasons = [entry["reason"] for entry in logs if entry["event"] == "cluster connection rejected"]
@@ -234,7 +234,7 @@ async def test_expired_certificate_is_rejected(server) -> None:
     old = time.time() - dt.timedelta(days=40).total_seconds()
     ca = generate_ca(old)
     server_transport, _ = server
-    server_transport.listener.renew(issue_node_certificate(CA, "n1", time.time(), also_trusted=ca.certificate))
+    server_transport.listener.renew(issue_node_certificate(CA, "n1", time.time(), other_ca=ca.certificate))
     await assert_rejected(server, create_client_context(ca=ca, now=old), build_frame(GREETING) + VOTE, "expired")
 
 
@@ -256,7 +256,7 @@ async def test_non_member_receives_not_member_and_backs_off(server) -> None:
     await until(other_recorder, lambda: other_recorder.messages == [("n1", wire.NotMember())])
     await until(other_recorder, lambda: other_recorder.events == ["+n1", "-n1"])
     await asyncio.sleep(0.5)  # several times the usual redial delay
-    assert server_transport.refusals.count == 1
+    assert server_transport.rejection_log.count == 1
     assert not recorder.events
     server_transport.set_peers({"n7": f"127.0.0.1:{other.port}"})  # once it is a member, the other node dials it
     await until(other_recorder, lambda: other_recorder.events == ["+n1", "-n1", "+n1"])
@@ -267,14 +267,14 @@ async def test_non_member_receives_not_member_and_backs_off(server) -> None:
 
 
 async def test_connection_to_a_non_member_is_closed_after_a_timeout(server, monkeypatch) -> None:
-    monkeypatch.setattr(transport, "_LAST_WORD_SECONDS", 0.05)
+    monkeypatch.setattr(transport, "_FINAL_MESSAGE_TIMEOUT_SECONDS", 0.05)
     server_transport, recorder = server
     _, writer = await asyncio.open_connection(
         "127.0.0.1", server_transport.port, ssl=create_client_context("n7"), server_hostname="x"
     )
     writer.write(build_frame(GREETING) + VOTE * 3)
     async with asyncio.timeout(60):
-        while server_transport._open or server_transport.refusals.count == 0:
+        while server_transport._open or server_transport.rejection_log.count == 0:
             await asyncio.sleep(0.01)
     assert not recorder.messages
     writer.transport.abort()
@@ -363,7 +363,7 @@ async def test_listener_retries_after_an_accept_error(server, monkeypatch) -> No
 
     monkeypatch.setattr(socket.socket, "accept", accept)
     await send_raw(server_transport, create_client_context("n7"), build_frame(GREETING))
-    assert server_transport.refusals.count == 4
+    assert server_transport.rejection_log.count == 4
 
 
 @pytest.mark.integration
@@ -371,7 +371,7 @@ async def test_silent_connection_is_rejected_after_the_handshake_timeout(server)
     server_transport, _ = server
     with socket.create_connection(("127.0.0.1", server_transport.port)):
         async with asyncio.timeout(60):
-            while server_transport.refusals.count == 0:
+            while server_transport.rejection_log.count == 0:
                 await asyncio.sleep(0.01)
 
 
@@ -382,7 +382,7 @@ async def test_connection_flood_is_bounded_and_its_logging_is_rate_limited(serve
     with capture_logs() as logs:
         connections = [await asyncio.open_connection("127.0.0.1", server_transport.port) for _ in range(40)]
         async with asyncio.timeout(60):
-            while server_transport.refusals.count < 40:
+            while server_transport.rejection_log.count < 40:
                 await asyncio.sleep(0.01)
         for _, writer in connections:
             writer.transport.abort()
@@ -397,7 +397,7 @@ async def test_handshakes_from_one_address_cannot_block_members(server, monkeypa
         await asyncio.open_connection("127.0.0.1", server_transport.port, local_addr=("127.0.0.9", 0)) for _ in range(8)
     ]
     async with asyncio.timeout(60):
-        while server_transport.refusals.count < 5:
+        while server_transport.rejection_log.count < 5:
             await asyncio.sleep(0.01)
     assert await send_raw(server_transport, create_client_context(), build_frame(b"strongroom-raft/0")) == build_frame(
         GREETING
@@ -443,7 +443,7 @@ async def test_greeting_timeout_and_connections_per_peer_are_enforced(server, mo
     monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 0.2)
     server_transport, _ = server
     assert await send_raw(server_transport, create_client_context(), b"") == build_frame(GREETING)
-    assert server_transport.refusals.count == 1
+    assert server_transport.rejection_log.count == 1
     monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 30.0)
     monkeypatch.setattr(transport, "LINKS_PER_PEER_MAX", 2)
     connections = [
@@ -466,7 +466,7 @@ async def test_server_with_another_node_id_is_rejected() -> None:
     node = create_transport("n2", n1=f"127.0.0.1:{other.port}")
     node.listen(recorders[1])
     async with asyncio.timeout(60):
-        while node.refusals.count == 0:
+        while node.rejection_log.count == 0:
             await asyncio.sleep(0.01)
     assert not list_connected_peers(node)
     await node.shut_down()
@@ -506,8 +506,8 @@ async def test_connections_under_a_retired_ca_are_reestablished(monkeypatch) -> 
 def test_both_cas_are_trusted_during_rotation_and_renewal_is_due_in_time() -> None:
     now = time.time()
     new_ca = generate_ca(now)
-    old_node = issue_node_certificate(CA, "n1", now, also_trusted=new_ca.certificate)
-    new_node = issue_node_certificate(new_ca, "n2", now, also_trusted=CA.certificate)
+    old_node = issue_node_certificate(CA, "n1", now, other_ca=new_ca.certificate)
+    new_node = issue_node_certificate(new_ca, "n2", now, other_ca=CA.certificate)
     for credentials in (old_node, new_node):
         for is_server in (True, False):
             stats = create_tls_context(credentials, is_server=is_server).cert_store_stats()

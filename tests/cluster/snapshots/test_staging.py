@@ -56,7 +56,7 @@ class Node:
 
 
 def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
-    draft = StageDraft(node.stages.folder, staging.BUILT)
+    draft = StageDraft(node.stages.directory, staging.BUILT)
     draft.put([*records, (POLICY, (7).to_bytes(8, "big")), (IDENTITY, (40).to_bytes(8, "big"))])
     draft.finish()
     node.stages.adopt(draft, name)
@@ -189,12 +189,12 @@ def test_corrupt_restore_intent_prevents_startup(tmp_path: Path) -> None:
 def test_unfinished_drafts_are_deleted_on_restart(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
-    StageDraft(node.stages.folder, staging.BUILT).store.close()
-    StageDraft(node.stages.folder, "received").store.close()
-    (node.stages.folder / "upload").write_bytes(b"x")
+    StageDraft(node.stages.directory, staging.BUILT).store.close()
+    StageDraft(node.stages.directory, "received").store.close()
+    (node.stages.directory / "upload").write_bytes(b"x")
     node.close()
     restarted = Node(tmp_path)
-    assert [path.name for path in restarted.stages.folder.iterdir()] == [STAGE.hex()]
+    assert [path.name for path in restarted.stages.directory.iterdir()] == [STAGE.hex()]
     assert restarted.stages.has(STAGE)
     assert not restarted.stages.has(OTHER)
     restarted.close()
@@ -211,7 +211,7 @@ def test_delete_except_removes_the_other_staged_states(tmp_path: Path) -> None:
         reader.read(0, 100)
     reader.close()
     node.close()
-    assert [path.name for path in node.stages.folder.iterdir()] == [STAGE.hex()]
+    assert [path.name for path in node.stages.directory.iterdir()] == [STAGE.hex()]
 
 
 def test_several_readers_share_a_staged_state(tmp_path: Path) -> None:
@@ -264,7 +264,7 @@ async def test_corrupt_or_truncated_state_is_discarded(tmp_path: Path) -> None:
     for data in (stream[:-1], stream[:5000], stream[:5000] + b"x" + stream[5001:], b"x" * 100):
         assert isinstance(await receive(node, data), SnapshotInvalid)
     node.close()
-    assert not any(node.stages.folder.iterdir())
+    assert not any(node.stages.directory.iterdir())
 
 
 async def test_state_larger_than_the_free_space_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -274,7 +274,7 @@ async def test_state_larger_than_the_free_space_is_rejected(tmp_path: Path, monk
     assert isinstance(error, StagingRejected)
     assert "must stay free" in str(error)
     node.close()
-    assert not any(node.stages.folder.iterdir())
+    assert not any(node.stages.directory.iterdir())
 
 
 async def test_receiver_closed_early_leaves_no_files(tmp_path: Path) -> None:
@@ -288,7 +288,7 @@ async def test_receiver_closed_early_leaves_no_files(tmp_path: Path) -> None:
         await asyncio.sleep(0.001)
     assert not node.stages.has(STAGE)
     node.close()
-    assert not any(node.stages.folder.iterdir())
+    assert not any(node.stages.directory.iterdir())
 
 
 def test_late_checkpoint_does_not_delete_a_newer_one(tmp_path: Path) -> None:

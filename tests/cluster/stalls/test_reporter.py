@@ -153,7 +153,7 @@ async def test_older_node_logs_no_rejection_of_a_reporter(pair):
     sender.peer_addresses = [f"127.0.0.1:{older.port}"]
     await wait_until(lambda: links and not older._open)
     await older.close()
-    assert older.refusals.count == 0
+    assert older.rejection_log.count == 0
 
 
 async def test_paused_process_is_not_reported(pair):

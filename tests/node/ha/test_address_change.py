@@ -83,7 +83,7 @@ async def test_member_that_responds_at_its_old_address_moves_only_if_it_confirms
         assert queried_address == "127.0.0.1:3"
         return ForwardedResponse({}, advertised)
 
-    monkeypatch.setattr(type(cluster.store.peering), "forward", respond)
+    monkeypatch.setattr(type(cluster.store.peer_connections), "forward", respond)
     await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1"))
     assert cluster.log.members.learners == {"n1": address}
 
@@ -92,7 +92,7 @@ async def test_member_cannot_take_the_address_at_which_another_member_responds(c
     async def respond(*_message):
         return ForwardedResponse({}, b"https://127.0.0.1:6")
 
-    monkeypatch.setattr(type(cluster.store.peering), "forward", respond)
+    monkeypatch.setattr(type(cluster.store.peer_connections), "forward", respond)
     await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
     await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:3", "n2": "127.0.0.1:6"}

@@ -24,7 +24,7 @@ class FakeCluster:
         self.unhealthy = frozenset()
         self.can_step_down = True
         self.events = []
-        self.store = self.peering = self
+        self.store = self.peer_connections = self
         self.barrier, self.log = node.core.store.barrier, node.core.store.log
         self.settings = SimpleNamespace(node_id="n0")
         self.restorer = SimpleNamespace(is_busy=False)

@@ -43,7 +43,7 @@ def build_store(voters, replies):
         barrier=SimpleNamespace(keys=SimpleNamespace(export_root_key=lambda *_: b"key"), all_read=lambda _: True),
         log=SimpleNamespace(members=members),
         settings=SimpleNamespace(node_id="a"),
-        peering=SimpleNamespace(forward=forward),
+        peer_connections=SimpleNamespace(forward=forward),
         sent=sent,
     )
 

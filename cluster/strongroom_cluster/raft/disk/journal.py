@@ -21,14 +21,14 @@ TRAILING_ENTRIES: Final = 10_000
 TRAILING_BYTES: Final = 64 << 20
 
 
-_ADVICE: Final = (
+_CORRUPTION_ADVICE: Final = (
     "acknowledged entries are missing, so the node does not start; remove it from its cluster and let it rejoin with an"
     " empty directory"
 )
 
 
 # Placeholder for a vote that this node may have cast but has no record of. No node has this ID.
-_SPENT: Final = "?"
+_UNKNOWN_VOTE: Final = "?"
 
 
 class LogDiverged(ClusterError):
@@ -89,7 +89,7 @@ class RaftJournal:
         vote_store: VoteStore,
         base: tuple[int, int] = (0, 0),
         *,
-        mark: WatermarkStorage | None = None,
+        watermark_storage: WatermarkStorage | None = None,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
         self._storage = storage
@@ -102,35 +102,37 @@ class RaftJournal:
         # Unapplied restore entries: their index and stage ID.
         self.restores: list[tuple[int, bytes]] = []
         self._steps: list[LogEntry | int] = []
-        self._undone: list[LogEntry | int] = []  # steps that the last write had no space for
+        self._unwritten_steps: list[LogEntry | int] = []  # steps that the last write had no space for
         self._writing_last = -1
         self.is_full = False  # whether the last write ran out of space
         self.commit_index = base[0]
         self._load(base)
         self.durable_index = self.last_index
-        self.acknowledged = AckWatermark(mark or MemoryWatermark(), self.end)
+        self.acknowledged = AckWatermark(watermark_storage or MemoryWatermark(), self.end)
         self._assume_vote_cast(max(self.acknowledged.term, self.last_term))
 
     def _load(self, base: tuple[int, int]) -> None:
         """Read the trailing entries. Raises LogDiverged if the journal ends before the state machine."""
         index, term = base
         if self._storage.last_index < index:
-            raise LogDiverged(f"the journal ends at {self._storage.last_index}, but {index} is applied: {_ADVICE}")
+            raise LogDiverged(
+                f"the journal ends at {self._storage.last_index}, but {index} is applied: {_CORRUPTION_ADVICE}"
+            )
         first = max(self._storage.first_index, index - self._trailing_entries)
         if first > index + 1:
-            raise LogDiverged(f"the journal begins at {first}, but only {index} is applied: {_ADVICE}")
+            raise LogDiverged(f"the journal begins at {first}, but only {index} is applied: {_CORRUPTION_ADVICE}")
         if first == 1 or first == index + 1:
             self._entries.append((bytes([KIND_NOOP]), first - 1, 0 if first == 1 else term))
         for entry in self._storage.replay(first - 1):
             self._add_to_memory((entry.data, entry.index, entry.term))
-        applied = [restored for restored, _ in self.restores if restored <= index]
+        applied = [restore_index for restore_index, _ in self.restores if restore_index <= index]
         if applied:
             self.evict_before_restore(applied[-1])
 
     def _assume_vote_cast(self, term: int) -> None:
         """Treat the vote in `term` as already cast if the vote file is older than a term that this node has been in."""
         if self._term < term:
-            self.setCurrentTerm(term, _SPENT)
+            self.setCurrentTerm(term, _UNKNOWN_VOTE)
 
     # Interface for the core
 
@@ -166,8 +168,8 @@ class RaftJournal:
 
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry, or None if the entry is not in memory."""
-        at = index - self._entries[0][1]
-        return self._entries[at][2] if 0 <= at < len(self._entries) else None
+        position = index - self._entries[0][1]
+        return self._entries[position][2] if 0 <= position < len(self._entries) else None
 
     def entry_at(self, index: int) -> LogEntry:
         """Return an entry, which must be in memory."""
@@ -175,10 +177,10 @@ class RaftJournal:
 
     def entries_from(self, index: int, bytes_max: int, entries_max: int) -> tuple[LogEntry, ...]:
         """Return the entries from `index` that fit the limits. The first entry may exceed `bytes_max`."""
-        at = index - self._entries[0][1]
+        position = index - self._entries[0][1]
         entries: list[LogEntry] = []
         size = 0
-        for entry in self._entries[at : at + entries_max]:
+        for entry in self._entries[position : position + entries_max]:
             size += len(entry[0])
             if entries and size > bytes_max:
                 break
@@ -199,12 +201,12 @@ class RaftJournal:
         """Evict applied entries that no follower should need from memory."""
         if len(self._entries) < 2 * self._trailing_entries and self._bytes < 2 * TRAILING_BYTES:
             return
-        at, size = 0, self._bytes
+        position, size = 0, self._bytes
         end = applied_index - self._entries[0][1]
-        while at < end and (len(self._entries) - at > self._trailing_entries or size > TRAILING_BYTES):
-            size -= len(self._entries[at][0])
-            at += 1
-        self.deleteEntriesTo(at)
+        while position < end and (len(self._entries) - position > self._trailing_entries or size > TRAILING_BYTES):
+            size -= len(self._entries[position][0])
+            position += 1
+        self.deleteEntriesTo(position)
 
     def evict_before_restore(self, index: int) -> None:
         """Evict the entries before an applied restore.
@@ -230,9 +232,9 @@ class RaftJournal:
 
     def discard_unwritten(self) -> None:
         """Discard the entries that are neither durable nor known to be committed."""
-        keep = max(self.durable_index, self.commit_index)
-        if self.last_index > keep >= self.base_index:
-            self.deleteEntriesFrom(keep + 1 - self.base_index)
+        retained = max(self.durable_index, self.commit_index)
+        if self.last_index > retained >= self.base_index:
+            self.deleteEntriesFrom(retained + 1 - self.base_index)
 
     # Writing
 
@@ -242,47 +244,49 @@ class RaftJournal:
         self._writing_last = self.last_index
         return JournalWrite(steps, self.last_index)
 
-    def write(self, work: JournalWrite) -> None:
+    def write(self, batch: JournalWrite) -> None:
         """Write and sync the steps for which there is space. May run on another thread.
 
         The journal must not be used after an OSError.
         """
-        storage, steps = self._storage, work.steps
-        done = 0  # number of durable steps
+        storage, steps = self._storage, batch.steps
+        durable_count = 0  # number of durable steps
         try:
             for position, step in enumerate(steps):
                 if isinstance(step, int):
                     storage.sync()
-                    done = position
+                    durable_count = position
                     self.acknowledged.truncate_after(step)
                     storage.truncate_after(step)
-                    done = position + 1
+                    durable_count = position + 1
                 else:
                     storage.append(step[1], step[2], step[0])
             storage.sync()
-            done = len(steps)
+            durable_count = len(steps)
         except JournalFull:
-            while not isinstance(step := steps[done], int) and step[1] <= storage.last_index:
-                done += 1
-            self._undone = steps[done:]
-        newest = next((step for step in reversed(steps[:done]) if not isinstance(step, int)), None)
-        if newest is not None:
-            self.acknowledged.advance(LogEnd(newest[2], newest[1]))
+            while not isinstance(step := steps[durable_count], int) and step[1] <= storage.last_index:
+                durable_count += 1
+            self._unwritten_steps = steps[durable_count:]
+        last_entry = next((step for step in reversed(steps[:durable_count]) if not isinstance(step, int)), None)
+        if last_entry is not None:
+            self.acknowledged.advance(LogEnd(last_entry[2], last_entry[1]))
 
     def mark_written(self) -> None:
         """Mark the taken entries as durable, except those truncated in the meantime or left unwritten by a full disk.
 
         Unwritten steps are requeued ahead of all later ones.
         """
-        undone, self._undone = self._undone, []
-        self.is_full = bool(undone)
-        reached = self._writing_last
-        if undone:
-            reached = min(reached, *(step if isinstance(step, int) else step[1] - 1 for step in undone))
-            later, self._steps = self._steps, undone
-            for step in later:
+        unwritten_steps, self._unwritten_steps = self._unwritten_steps, []
+        self.is_full = bool(unwritten_steps)
+        written_index = self._writing_last
+        if unwritten_steps:
+            written_index = min(
+                written_index, *(step if isinstance(step, int) else step[1] - 1 for step in unwritten_steps)
+            )
+            later_steps, self._steps = self._steps, unwritten_steps
+            for step in later_steps:
                 self._queue_step(step)
-        self.durable_index = max(self.durable_index, reached)
+        self.durable_index = max(self.durable_index, written_index)
         self._writing_last = -1
         if self.acknowledged.is_missing:
             self.acknowledged.clear_missing_if_recovered(
@@ -333,8 +337,8 @@ class RaftJournal:
         """Evict the oldest entries from memory. The checkpointer compacts the files."""
         self._bytes -= sum(len(entry[0]) for entry in self._entries[:entryTo])
         del self._entries[:entryTo]
-        keep = [pair for pair in self._members if pair[0] <= self.commit_index][-1:]
-        self._members = keep + [pair for pair in self._members if pair[0] > self.commit_index]
+        retained = [pair for pair in self._members if pair[0] <= self.commit_index][-1:]
+        self._members = retained + [pair for pair in self._members if pair[0] > self.commit_index]
 
     def clear(self) -> None:
         """Raise LogDiverged: only a snapshot may replace the log, through `restart_at`."""

@@ -16,14 +16,14 @@ class DiskMonitor:
         self._context = context
         self._raft = raft
         self._configuration = configuration
-        self._leave_at = 0.0  # earliest time to transfer leadership for lack of space
+        self._transfer_not_before = 0.0  # earliest time to transfer leadership for lack of space
 
     def record_write_result(self, part: DiskConsumer, *, is_full: bool) -> None:
         """Record whether a write to the journal or the store failed for lack of space."""
         if self._context.space.record_write_result(part, now(), is_full=is_full):
             if is_full:
                 self._context.events.log(RaftEvent.DISK_FULL, part=part.value, applied_index=self._raft.applied_index)
-                self._leave_at = now()
+                self._transfer_not_before = now()
             else:
                 self._context.events.log(RaftEvent.DISK_SPACE, part=part.value)
             self._configuration.update_disk_outlook()
@@ -41,16 +41,16 @@ class DiskMonitor:
         self._configuration.update_disk_outlook()
         return True
 
-    def record_peer_status(self, peer: str, progress: FollowerProgress, room: DiskStatus) -> None:
+    def record_peer_status(self, peer: str, progress: FollowerProgress, disk_status: DiskStatus) -> None:
         """Record a follower's disk status. Entries that it dropped while its disk was full are resent."""
-        was_full, progress.room = progress.is_full, room
+        was_full, progress.disk_status = progress.is_full, disk_status
         if progress.is_full:
             progress.end_snapshot()
         elif was_full:
             progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
-        if room is DiskStatus.PLENTY:
+        if disk_status is DiskStatus.OK:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
-        self._context.events.log(RaftEvent.PEER_ROOM, peer=peer, space=room.name.lower())
+        self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())
         self._configuration.update_disk_outlook()
 
     def should_transfer_leadership(self, current_time: float) -> bool:
@@ -59,12 +59,14 @@ class DiskMonitor:
         After returning True, return False for `TRANSFER_RETRY_SECONDS`.
         """
         is_due = (
-            self._context.space.room and self._configuration.outlook.can_do_without and current_time >= self._leave_at
+            self._context.space.disk_status
+            and self._configuration.outlook.has_quorum_without_leader
+            and current_time >= self._transfer_not_before
         )
         if is_due:
-            self._leave_at = current_time + TRANSFER_RETRY_SECONDS
+            self._transfer_not_before = current_time + TRANSFER_RETRY_SECONDS
         return bool(is_due)
 
     def _delay_transfer(self) -> None:
         """Delay a leadership transfer until all peers have had time to report their disk status."""
-        self._leave_at = max(self._leave_at, now() + 2 * RETRY_SECONDS)
+        self._transfer_not_before = max(self._transfer_not_before, now() + 2 * RETRY_SECONDS)

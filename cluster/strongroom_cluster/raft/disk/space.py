@@ -44,7 +44,7 @@ class DiskConsumer(StrEnum):
 class DiskStatus(IntEnum):
     """A node's disk status. The values are sent in responses to the leader."""
 
-    PLENTY = 0
+    OK = 0
     LOW = 1  # still accepts in-flight entries
     NONE = 2  # accepts no entries
 
@@ -74,11 +74,11 @@ class DiskSpace:
         return bool(self._retry_at)
 
     @property
-    def room(self) -> DiskStatus:
+    def disk_status(self) -> DiskStatus:
         """Return the disk status."""
         if self._retry_at:
             return DiskStatus.NONE
-        return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
+        return DiskStatus.LOW if self.is_low else DiskStatus.OK
 
     def may_try(self, part: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
@@ -103,21 +103,23 @@ class DiskSpace:
 
 @dataclass(frozen=True, slots=True)
 class DiskOutlook:
-    """The cluster's disk status as the leader sees it. `is_short` means that commands should be rejected."""
+    """The cluster's disk status as the leader sees it. `lacks_space` means that commands should be rejected."""
 
-    is_short: bool = False
-    can_do_without: bool = False  # the other voters can commit without this node
+    lacks_space: bool = False
+    has_quorum_without_leader: bool = False  # the other voters can commit without this node
 
 
-def describe_shortage(name: str, own: DiskSpace, others: Mapping[str, DiskStatus]) -> str:
+def describe_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[str, DiskStatus]) -> str:
     """Describe how much space must be free on which nodes, for clients whose writes are rejected.
 
     Peers do not report their disk size, so the message uses the largest reserve for them.
     """
-    if own.room is not DiskStatus.PLENTY:
-        return f"{_round_up_to_mib(own.needed_bytes)} MiB must be free on {name}, {own.free_bytes >> 20} MiB are"
-    short = " and ".join(sorted(other for other, room in others.items() if room is not DiskStatus.PLENTY))
-    return f"with {_round_up_to_mib(DiskSpace().needed_bytes)} MiB free on {short or 'the other nodes'} they go on"
+    if local.disk_status is not DiskStatus.OK:
+        return f"{_round_up_to_mib(local.needed_bytes)} MiB must be free on {name}, {local.free_bytes >> 20} MiB are"
+    low_peers = " and ".join(
+        sorted(other for other, disk_status in peer_statuses.items() if disk_status is not DiskStatus.OK)
+    )
+    return f"with {_round_up_to_mib(DiskSpace().needed_bytes)} MiB free on {low_peers or 'the other nodes'} they go on"
 
 
 def _round_up_to_mib(size: int) -> int:
@@ -125,11 +127,11 @@ def _round_up_to_mib(size: int) -> int:
     return -(-size >> 20)
 
 
-def assess_outlook(voters: int, own: DiskStatus, others: Iterable[DiskStatus]) -> DiskOutlook:
-    """Return the outlook of a leader that is a voter. `others` holds the disk status of each other reachable voter."""
+def assess_outlook(voters: int, local: DiskStatus, peer_statuses: Iterable[DiskStatus]) -> DiskOutlook:
+    """Return the outlook of a leader that is a voter. `peer_statuses` are those of the other reachable voters."""
     majority = voters // 2 + 1
-    within_reach = list(others)
-    with_space = within_reach.count(DiskStatus.PLENTY)
-    has_own = own is DiskStatus.PLENTY
-    is_outvoted = with_space + has_own < majority <= len(within_reach) + 1
-    return DiskOutlook(not has_own or is_outvoted, with_space >= majority)
+    statuses = list(peer_statuses)
+    with_space = statuses.count(DiskStatus.OK)
+    has_local_space = local is DiskStatus.OK
+    is_outvoted = with_space + has_local_space < majority <= len(statuses) + 1
+    return DiskOutlook(not has_local_space or is_outvoted, with_space >= majority)

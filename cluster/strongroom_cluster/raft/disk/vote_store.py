@@ -41,7 +41,7 @@ class FileVoteStore:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._draft = path.with_name(path.name + ".new")
+        self._temporary_path = path.with_name(path.name + ".new")
         self._reserve()
 
     def load(self) -> tuple[int, str | None]:
@@ -73,14 +73,14 @@ class FileVoteStore:
         """Write and sync a temporary file, rename it, and sync the directory."""
         body = codec.pack([_FORMAT, term, vote])
         try:
-            handle = os.open(self._draft, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+            handle = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
             try:
                 write_all(handle, crc32(body).to_bytes(_CRC_BYTES, "big") + body, 0)
                 os.ftruncate(handle, _CRC_BYTES + len(body))
                 os.fsync(handle)
             finally:
                 os.close(handle)
-            self._draft.replace(self._path)
+            self._temporary_path.replace(self._path)
             sync_directory(self._path.parent)
         except OSError as error:
             if is_disk_full_error(error):
@@ -91,9 +91,9 @@ class FileVoteStore:
     def _reserve(self) -> None:
         """Reserve space for the next vote if the disk has any. A file left by a crash may be reused."""
         try:
-            if not _is_reserve(self._draft):
-                self._draft.unlink(missing_ok=True)
-                handle = os.open(self._draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+            if not _is_reserve(self._temporary_path):
+                self._temporary_path.unlink(missing_ok=True)
+                handle = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
                 try:
                     write_all(handle, bytes(_RESERVE_BYTES), 0)
                 finally:
@@ -109,5 +109,5 @@ def _is_reserve(path: Path) -> bool:
         status = path.lstat()
     except FileNotFoundError:
         return False
-    is_own = stat.S_ISREG(status.st_mode) and stat.S_IMODE(status.st_mode) == 0o600 and status.st_nlink == 1
-    return is_own and status.st_size == _RESERVE_BYTES
+    is_private = stat.S_ISREG(status.st_mode) and stat.S_IMODE(status.st_mode) == 0o600 and status.st_nlink == 1
+    return is_private and status.st_size == _RESERVE_BYTES

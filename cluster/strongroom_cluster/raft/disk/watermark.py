@@ -80,15 +80,15 @@ class AckWatermark:
     While entries are missing, the watermark is not lowered and the node neither votes nor campaigns.
     """
 
-    def __init__(self, mark: WatermarkStorage, end: LogEnd) -> None:
-        self._mark = mark
-        self.newest, self.term = mark.load()
-        self.is_missing = end < self.newest
+    def __init__(self, storage: WatermarkStorage, end: LogEnd) -> None:
+        self._storage = storage
+        self.watermark, self.term = storage.load()
+        self.is_missing = end < self.watermark
         self.advance(end)
 
     def advance(self, end: LogEnd) -> None:
         """Raise the watermark to `end`, which is durable and may now be acknowledged."""
-        if end > self.newest:
+        if end > self.watermark:
             self._set_watermark(end)
 
     def truncate_after(self, index: int) -> None:
@@ -96,12 +96,12 @@ class AckWatermark:
 
         The change is synced first: a power failure in between must not leave a watermark without its entry.
         """
-        if self.newest.last_index > index and not self.is_missing:
+        if self.watermark.last_index > index and not self.is_missing:
             self._set_watermark(EMPTY_LOG_END, is_synced=True)
 
     def restart(self, end: LogEnd) -> None:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
-        if end > self.newest or not self.is_missing:
+        if end > self.watermark or not self.is_missing:
             self._set_watermark(end)
         self.clear_missing_if_recovered(end)
 
@@ -111,7 +111,7 @@ class AckWatermark:
         An entry from a later leader also qualifies. By Leader Completeness, every committed entry precedes it, and
         uncommitted entries may be lost.
         """
-        if self.is_missing and end >= self.newest:
+        if self.is_missing and end >= self.watermark:
             self.is_missing = False
             _log.info("missing acknowledged entries recovered from the leader", term=end.term, index=end.last_index)
 
@@ -122,15 +122,15 @@ class AckWatermark:
 
     def save_term(self, term: int) -> None:
         """Record that the vote file holds `term`."""
-        self._mark.save_term(term)
+        self._storage.save_term(term)
 
     def close(self) -> None:
         """Close the watermark's storage. Idempotent."""
-        self._mark.close()
+        self._storage.close()
 
     def _set_watermark(self, end: LogEnd, *, is_synced: bool = False) -> None:
-        self.newest = end
-        self._mark.save_end(end, is_synced=is_synced)
+        self.watermark = end
+        self._storage.save_end(end, is_synced=is_synced)
 
 
 class FileWatermark:
@@ -166,19 +166,19 @@ class FileWatermark:
             os.close(self._file)
             self._file = -1
 
-    def _read(self, at: int) -> LogEnd:
-        record = os.pread(self._file, _RECORD_BYTES, at)
+    def _read(self, offset: int) -> LogEnd:
+        record = os.pread(self._file, _RECORD_BYTES, offset)
         if len(record) == _RECORD_BYTES and _CRC.unpack_from(record)[0] == crc32(record[_CRC.size :]):
             version, term, index = _FIELDS.unpack_from(record, _CRC.size)
             if version == _FORMAT:
                 return LogEnd(term, index)
         if any(record):
-            _log.warning("watermark of acknowledged entries is unreadable", file=str(self._path), offset=at)
+            _log.warning("watermark of acknowledged entries is unreadable", file=str(self._path), offset=offset)
         return EMPTY_LOG_END
 
-    def _write(self, at: int, content: bytes, *, is_synced: bool) -> None:
+    def _write(self, offset: int, content: bytes, *, is_synced: bool) -> None:
         try:
-            write_all(self._file, content, at)
+            write_all(self._file, content, offset)
             if is_synced:
                 os.fdatasync(self._file)
         except OSError as error:

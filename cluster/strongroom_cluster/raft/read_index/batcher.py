@@ -15,21 +15,21 @@ class ReadIndexBatcher:
         self._stats = context.stats
         self._core = core
         self._readers: list[asyncio.Future[int | None]] | None = None
-        self._sending: asyncio.Handle | None = None
+        self._send_handle: asyncio.Handle | None = None
 
     def request_read_index(self) -> "asyncio.Future[int | None]":
         """Join the current batch and return a future for its read index, which is None if none is available."""
         loop = asyncio.get_running_loop()
-        answered: asyncio.Future[int | None] = loop.create_future()
+        future: asyncio.Future[int | None] = loop.create_future()
         if self._readers is not None:
-            self._readers.append(answered)
+            self._readers.append(future)
         else:
-            self._readers = [answered]
-            self._sending = loop.call_soon(self._send)
+            self._readers = [future]
+            self._send_handle = loop.call_soon(self._send)
             self._core.request_read_index(
                 partial(self._resolve_batch, now(), self._readers)
             )  # may call back immediately
-        return answered
+        return future
 
     def close_batch(self) -> None:
         """Close the current batch: the core may now send its request at any time, so later reads must not share it."""
@@ -38,8 +38,8 @@ class ReadIndexBatcher:
     def cancel_pending(self) -> None:
         """Cancel the pending send because the node is stopping. Reads after a restart begin a new batch."""
         self.close_batch()
-        if self._sending is not None:
-            self._sending.cancel()
+        if self._send_handle is not None:
+            self._send_handle.cancel()
 
     def _send(self) -> None:
         self.close_batch()
@@ -49,9 +49,9 @@ class ReadIndexBatcher:
         if readers is self._readers:
             self._readers = None
         if index is None:
-            self._stats.reads_refused += len(readers)
+            self._stats.reads_rejected += len(readers)
         else:
             self._stats.read_seconds.observe(now() - started_at)
-        for answered in readers:
-            if not answered.done():
-                answered.set_result(index)
+        for future in readers:
+            if not future.done():
+                future.set_result(index)

@@ -16,7 +16,7 @@ from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 # The largest number of voters of which the leader and one follower are a majority.
-_PAIR_DECIDES: Final = 3
+_TWO_NODE_QUORUM_VOTERS_MAX: Final = 3
 
 
 class ReadIndexProtocol:
@@ -29,7 +29,7 @@ class ReadIndexProtocol:
         configuration: ClusterConfiguration,
         *,
         followers: LeaderReplication,
-        following: FollowerReplication,
+        follower: FollowerReplication,
         follower_reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
@@ -37,8 +37,8 @@ class ReadIndexProtocol:
         self._raft = raft
         self._configuration = configuration
         self._followers = followers
-        self._following = following
-        self._proved = followers.reads  # reads waiting for a heartbeat round
+        self._follower = follower
+        self._leader_reads = followers.reads  # reads waiting for a heartbeat round
         self._follower_reads = follower_reads  # reads waiting for the leader's response
         self._wake = wake
 
@@ -51,7 +51,7 @@ class ReadIndexProtocol:
         if self._configuration.is_removed or self._configuration.is_excluded:
             callback(None)
         elif self._raft.is_leader:
-            self._proved.add(callback, deadline)
+            self._leader_reads.add(callback, deadline)
         else:
             self._follower_reads.add(callback, deadline)
 
@@ -59,7 +59,11 @@ class ReadIndexProtocol:
         """Send the messages that pending reads need, unless a request is already in flight."""
         if not self._raft.is_leader:
             self._request_read_index(current_time)
-        elif self._proved.needs_round and not self._proved.is_round_in_flight and self._raft.is_established_leader:
+        elif (
+            self._leader_reads.needs_round
+            and not self._leader_reads.is_round_in_flight
+            and self._raft.is_established_leader
+        ):
             self._confirm_leadership(current_time)
 
     def fail_stale_role_reads(self) -> None:
@@ -67,16 +71,16 @@ class ReadIndexProtocol:
         if self._raft.is_leader:
             self._follower_reads.fail_all()
         else:
-            self._proved.fail_all()
+            self._leader_reads.fail_all()
 
     def fail_all(self) -> None:
         """Fail all pending reads."""
-        self._proved.fail_all()
+        self._leader_reads.fail_all()
         self._follower_reads.fail_all()
 
     def expire(self, current_time: float) -> None:
         """Fail the reads that are past their deadline."""
-        self._proved.expire(current_time)
+        self._leader_reads.expire(current_time)
         self._follower_reads.expire(current_time)
 
     def _confirm_leadership(self, current_time: float) -> None:
@@ -84,20 +88,20 @@ class ReadIndexProtocol:
 
         The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
         """
-        fresh = current_time - 2 * self._context.timings.heartbeat_seconds
+        contact_cutoff = current_time - 2 * self._context.timings.heartbeat_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
-        able = [
+        contacts = [
             (self._raft.get_last_response_time(name, 0.0), name)
             for name in voters
             if name in self._configuration.connected and progress[name].snapshot is None
         ]
-        needed = len(voters) // 2
-        witnesses = sorted(pair for pair in able if pair[0] >= fresh)[-needed:]
-        if len(witnesses) < needed:
+        acks_needed = len(voters) // 2
+        targets = sorted(pair for pair in contacts if pair[0] >= contact_cutoff)[-acks_needed:]
+        if len(targets) < acks_needed:
             self._raft.send_entries()
             return
         self._followers.begin_round()
-        for _, name in witnesses:
+        for _, name in targets:
             self._followers.send_entries(name, progress[name])
 
     def _request_read_index(self, current_time: float) -> None:
@@ -122,7 +126,7 @@ class ReadIndexProtocol:
             case wire.ReadReply(term, number, index):
                 self._on_reply(term, number, index)
             case wire.AppendEntries(entries=()):
-                return self._following.on_heartbeat(peer, message)
+                return self._follower.on_heartbeat(peer, message)
             case wire.AppendResponse():
                 return self._followers.on_heartbeat_ack(peer, message)
             case _:
@@ -142,7 +146,7 @@ class ReadIndexProtocol:
             raft.is_established_leader
             and peer in members.voters
             and self._context.name in members.voters
-            and len(members.voters) <= _PAIR_DECIDES
+            and len(members.voters) <= _TWO_NODE_QUORUM_VOTERS_MAX
         ):
             send(peer, wire.ReadReply(term, number, raft.commit_index))
         else:
@@ -150,7 +154,7 @@ class ReadIndexProtocol:
 
     def _on_reply(self, term: int, number: int, index: int) -> None:
         """Handle the leader's read index. It also advances the commit index, without waiting for AppendEntries."""
-        raft, verified = self._raft, self._following.verified
+        raft, verified = self._raft, self._follower.verified
         if term == verified[0] == raft.term and raft.commit_index < index <= verified[1]:
             raft.advance_commit_index(index)
             self._wake()

@@ -45,32 +45,32 @@ class LeaderReads:
 
     def assign_round(self, commit_index: int, number: int) -> None:
         """Assign round `number`, which is about to be sent, and `commit_index` to the reads that have no round."""
-        for waiting in itertools.islice(self._queue, len(self._queue) - self._unsent, None):
-            waiting.index = commit_index
-            waiting.round = number
+        for read in itertools.islice(self._queue, len(self._queue) - self._unsent, None):
+            read.index = commit_index
+            read.round = number
         self._unsent = 0
 
-    def complete_ready(self, answered_round: int, applied_index: int) -> None:
+    def complete_ready(self, acked_round: int, applied_index: int) -> None:
         """Complete the reads whose index is applied and whose round a majority has acknowledged."""
         queue = self._queue
-        while queue and 0 < queue[0].round <= answered_round and queue[0].index <= applied_index:
-            waiting = queue.popleft()
-            waiting.callback(waiting.index)
+        while queue and 0 < queue[0].round <= acked_round and queue[0].index <= applied_index:
+            read = queue.popleft()
+            read.callback(read.index)
 
     def expire(self, now: float) -> None:
         """Fail the reads that are past their deadline."""
         while self._queue and self._queue[0].deadline <= now:
-            waiting = self._queue.popleft()
-            if waiting.round == 0:
+            read = self._queue.popleft()
+            if read.round == 0:
                 self._unsent -= 1
-            waiting.callback(None)
+            read.callback(None)
 
     def fail_all(self) -> None:
         """Fail all reads, for example because this node lost leadership."""
         queue, self._queue = self._queue, deque()
         self._unsent = 0
-        for waiting in queue:
-            waiting.callback(None)
+        for read in queue:
+            read.callback(None)
 
 
 @dataclass(slots=True)
@@ -81,7 +81,7 @@ class FollowerReads:
     """
 
     _number: int
-    _waiting: list[_PendingRead] = field(default_factory=list)
+    _unsent: list[_PendingRead] = field(default_factory=list)
     _in_flight: list[_PendingRead] = field(default_factory=list)
     _confirmed: list[_PendingRead] = field(default_factory=list)
     _request_deadline: float = 0.0
@@ -89,20 +89,20 @@ class FollowerReads:
     @property
     def is_idle(self) -> bool:
         """Return whether no read is pending."""
-        return not (self._waiting or self._in_flight or self._confirmed)
+        return not (self._unsent or self._in_flight or self._confirmed)
 
     def add(self, callback: ReadCallback, deadline: float) -> None:
         """Queue a read."""
-        self._waiting.append(_PendingRead(callback, deadline))
+        self._unsent.append(_PendingRead(callback, deadline))
 
     def next_request_number(self, now: float, timeout_seconds: float) -> int:
         """Return the number of a request to send now, or 0 if none is due. Retry after `timeout_seconds`."""
         if self._in_flight and now >= self._request_deadline:
-            self._waiting = self._in_flight + self._waiting
+            self._unsent = self._in_flight + self._unsent
             self._in_flight = []
-        if self._in_flight or not self._waiting:
+        if self._in_flight or not self._unsent:
             return 0
-        self._in_flight, self._waiting = self._waiting, []
+        self._in_flight, self._unsent = self._unsent, []
         self._number += 1
         self._request_deadline = now + timeout_seconds
         return self._number
@@ -115,33 +115,33 @@ class FollowerReads:
         """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
         if number == self._number and index:
             sent_reads, self._in_flight = self._in_flight, []
-            for waiting in sent_reads:
-                waiting.index = index
-                self._confirmed.append(waiting)
+            for read in sent_reads:
+                read.index = index
+                self._confirmed.append(read)
 
     def complete_ready(self, applied_index: int) -> None:
         """Complete the reads whose index is applied."""
         if self._confirmed:
-            ready = [waiting for waiting in self._confirmed if waiting.index <= applied_index]
-            self._confirmed = [waiting for waiting in self._confirmed if waiting.index > applied_index]
-            for waiting in ready:
-                waiting.callback(waiting.index)
+            ready = [read for read in self._confirmed if read.index <= applied_index]
+            self._confirmed = [read for read in self._confirmed if read.index > applied_index]
+            for read in ready:
+                read.callback(read.index)
 
     def expire(self, now: float) -> None:
         """Fail the reads that are past their deadline."""
         if self.is_idle:
             return
-        late: list[_PendingRead] = []
-        for queue in (self._waiting, self._in_flight, self._confirmed):
-            if any(waiting.deadline <= now for waiting in queue):
-                late += [waiting for waiting in queue if waiting.deadline <= now]
-                queue[:] = [waiting for waiting in queue if waiting.deadline > now]
-        for waiting in late:
-            waiting.callback(None)
+        failed_reads: list[_PendingRead] = []
+        for queue in (self._unsent, self._in_flight, self._confirmed):
+            if any(read.deadline <= now for read in queue):
+                failed_reads += [read for read in queue if read.deadline <= now]
+                queue[:] = [read for read in queue if read.deadline > now]
+        for read in failed_reads:
+            read.callback(None)
 
     def fail_all(self) -> None:
         """Fail all reads."""
-        late = self._waiting + self._in_flight + self._confirmed
-        self._waiting, self._in_flight, self._confirmed = [], [], []
-        for waiting in late:
-            waiting.callback(None)
+        failed_reads = self._unsent + self._in_flight + self._confirmed
+        self._unsent, self._in_flight, self._confirmed = [], [], []
+        for read in failed_reads:
+            read.callback(None)

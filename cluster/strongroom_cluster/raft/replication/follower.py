@@ -25,7 +25,7 @@ class FollowerReplication:
         elections: Elections,
         restoration: RestoreCoordinator,
         reads: FollowerReads,
-        owed: DeferredAck,
+        deferred_ack: DeferredAck,
     ) -> None:
         self._context = context
         self._raft = raft
@@ -33,7 +33,7 @@ class FollowerReplication:
         self._elections = elections
         self._restoration = restoration
         self._reads = reads
-        self._owed = owed
+        self._deferred_ack = deferred_ack
         self.verified = (0, 0)
 
     def accept_leader(self, peer: str, term: int, number: int) -> bool:
@@ -47,8 +47,8 @@ class FollowerReplication:
             return False
         self._elections.record_leader_contact()
         if raft.leader != peer or term != raft.term or raft.is_leader:
-            self._context.stats.followed += 1
-            self._context.events.log(RaftEvent.FOLLOWS, peer=peer, term=term)
+            self._context.stats.leaders_followed += 1
+            self._context.events.log(RaftEvent.FOLLOWING_LEADER, peer=peer, term=term)
             self._reads.schedule_retry()
         return True
 
@@ -62,23 +62,23 @@ class FollowerReplication:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())
         is_strict = context.corrections.truncates_conflicts_only
-        verdict = match_entries(context.journal, message, truncates_conflicts_only=is_strict)
-        if verdict.verified is None:
+        match = match_entries(context.journal, message, truncates_conflicts_only=is_strict)
+        if match.verified is None:
             # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
             raft.handle_append_entries(peer, message.term)
-            self._send_ack(peer, verdict.wanted, message.round, is_success=False)
+            self._send_ack(peer, match.resend_index, message.round, is_success=False)
             return
-        commit = min(message.commit, verdict.verified)
-        if verdict.truncates:
-            first, last = verdict.previous_index + 1, context.journal.last_index
+        commit = min(message.commit, match.verified)
+        if match.truncates:
+            first, last = match.previous_index + 1, context.journal.last_index
             context.events.log(RaftEvent.CONFLICT, peer=peer, term=message.term, first=first, last=last)
-        if verdict.entries or verdict.truncates:
-            behind = (verdict.previous_index, verdict.previous_term)
-            raft.handle_append_entries(peer, message.term, commit, behind, verdict.entries)
+        if match.entries or match.truncates:
+            previous = (match.previous_index, match.previous_term)
+            raft.handle_append_entries(peer, message.term, commit, previous, match.entries)
         else:
             raft.handle_append_entries(peer, message.term, commit)
         self._configuration.adopt_latest()
-        self._acknowledge_append(peer, verdict.verified, message)
+        self._acknowledge_append(peer, match.verified, message)
 
     def on_heartbeat(self, peer: str, message: wire.AppendEntries) -> bool:
         """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""
@@ -100,20 +100,22 @@ class FollowerReplication:
         if verified <= durable or not message.entries:
             self._send_ack(peer, min(verified, durable) + 1, message.round)
         else:
-            self._owed.defer(peer, term, verified, message.round)
+            self._deferred_ack.defer(peer, term, verified, message.round)
 
     def send_deferred_ack(self) -> None:
         """Send the deferred acknowledgment after a journal sync."""
-        if self._owed.due is None:
+        if self._deferred_ack.due is None:
             return
-        peer, term, verified, number = self._owed.due
+        peer, term, verified, number = self._deferred_ack.due
         durable = self._context.journal.durable_index
         if term != self._raft.term or verified <= durable:
-            self._owed.drop()
+            self._deferred_ack.drop()
         if term == self._raft.term:
             self._send_ack(peer, min(verified, durable) + 1, number)
 
     def _send_ack(self, peer: str, next_index: int, number: int, *, is_success: bool = True) -> None:
         """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""
-        room = self._context.space.room
-        self._context.network.send(peer, wire.AppendResponse(self._raft.term, next_index, is_success, number, room))
+        disk_status = self._context.space.disk_status
+        self._context.network.send(
+            peer, wire.AppendResponse(self._raft.term, next_index, is_success, number, disk_status)
+        )

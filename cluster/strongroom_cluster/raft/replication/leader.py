@@ -110,7 +110,7 @@ class LeaderReplication:
             return
         if message.next_index > self._context.journal.last_index + 1:
             return
-        self._record_status(peer, progress, message.round, message.room)
+        self._record_status(peer, progress, message.round, message.disk_status)
         if message.is_success:
             self._catchup.on_caught_up(peer, progress)
             self._advance_match_index(peer, progress, message)
@@ -129,7 +129,10 @@ class LeaderReplication:
         progress, raft = self._configuration.progress.get(peer), self._raft
         if progress is None or not raft.is_leader or message.term != raft.term or not message.is_success:
             return False
-        if message.next_index > max(progress.acked, raft.commit_index) + 1 or message.room != progress.room:
+        if (
+            message.next_index > max(progress.acked, raft.commit_index) + 1
+            or message.disk_status != progress.disk_status
+        ):
             return False
         if progress.snapshot is not None or progress.next_index <= self._context.journal.last_index:
             return False
@@ -141,13 +144,13 @@ class LeaderReplication:
         """Handle an InstallSnapshot response."""
         progress = self._configuration.progress.get(peer)
         if self._raft.is_leader and message.term == self._raft.term and progress is not None:
-            self._record_status(peer, progress, message.round, message.room)
+            self._record_status(peer, progress, message.round, message.disk_status)
             self._catchup.on_ack(peer, message)
 
-    def _record_status(self, peer: str, progress: FollowerProgress, number: int, room: int) -> None:
+    def _record_status(self, peer: str, progress: FollowerProgress, number: int, disk_status: int) -> None:
         self._record_response(peer, progress, number)
-        if room != progress.room:
-            self._disks.record_peer_status(peer, progress, DiskStatus.from_wire(room))
+        if disk_status != progress.disk_status:
+            self._disks.record_peer_status(peer, progress, DiskStatus.from_wire(disk_status))
 
     def _record_response(self, peer: str, progress: FollowerProgress, number: int) -> None:
         self._raft.record_response(peer)
@@ -166,14 +169,14 @@ class LeaderReplication:
             return
         members, progress = self._configuration.members, self._configuration.progress
         voters = [progress[name].round for name in members.voters if name in progress]
-        needed = len(members.voters) // 2
-        answered = sorted(voters, reverse=True)[needed - 1] if needed else self._round
-        self.reads.complete_ready(answered, self._raft.applied_index)
+        acks_needed = len(members.voters) // 2
+        acked_round = sorted(voters, reverse=True)[acks_needed - 1] if acks_needed else self._round
+        self.reads.complete_ready(acked_round, self._raft.applied_index)
 
     def record_last_contact(self) -> None:
         """Record the time since each other voter last responded. Called every second on the leader."""
         current_time = now()
         for name in self._configuration.members.voters:
             if name != self._context.name:
-                silence = current_time - self._raft.get_last_response_time(name, current_time)
-                self._context.stats.contact_seconds.observe(silence)
+                silence_seconds = current_time - self._raft.get_last_response_time(name, current_time)
+                self._context.stats.contact_seconds.observe(silence_seconds)

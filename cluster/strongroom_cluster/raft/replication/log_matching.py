@@ -43,11 +43,11 @@ class MatchResult(NamedTuple):
     """The result of checking an `AppendEntries` against the log.
 
     `verified` is the index up to which this log now matches the leader's. It is None if the consistency check failed;
-    `wanted` is then the index to resend from. `entries` are the new entries that follow `previous_index`.
+    `resend_index` is then the index to resend from. `entries` are the new entries that follow `previous_index`.
     """
 
     verified: int | None
-    wanted: int = 0
+    resend_index: int = 0
     previous_index: int = 0
     previous_term: int = 0
     entries: tuple[LogEntry, ...] = ()
@@ -62,22 +62,28 @@ def match_entries(
     base = journal.base_index
     if previous < base:
         # Entries up to the base are committed and therefore match. Only later entries can be new.
-        covered = previous + len(entries)
-        if covered <= base:
+        last_index = previous + len(entries)
+        if last_index <= base:
             return MatchResult(verified=base)
         term = entries[base - previous - 1][2]
         entries = entries[base - previous :]
         previous = base
     if previous > journal.last_index:
-        return MatchResult(verified=None, wanted=journal.last_index + 1)
+        return MatchResult(verified=None, resend_index=journal.last_index + 1)
     if journal.term_at(previous) != term:
-        return MatchResult(verified=None, wanted=_find_term_start(journal, previous))
+        return MatchResult(verified=None, resend_index=_find_term_start(journal, previous))
     if truncates_conflicts_only:
-        known = 0
-        while known < len(entries) and journal.term_at(entries[known][1]) == entries[known][2]:
-            known += 1
-        if known:
-            previous, term, entries = entries[known - 1][1], entries[known - 1][2], entries[known:]
+        matching_count = 0
+        while (
+            matching_count < len(entries) and journal.term_at(entries[matching_count][1]) == entries[matching_count][2]
+        ):
+            matching_count += 1
+        if matching_count:
+            previous, term, entries = (
+                entries[matching_count - 1][1],
+                entries[matching_count - 1][2],
+                entries[matching_count:],
+            )
     verified = entries[-1][1] if entries else previous
     truncates = previous < journal.last_index and (bool(entries) or not truncates_conflicts_only)
     return MatchResult(verified, 0, previous, term, entries, truncates)

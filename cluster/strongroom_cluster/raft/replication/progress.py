@@ -43,17 +43,17 @@ class OutgoingSnapshot:
     reader: SnapshotReader
     sent: int = 0
     confirmed: int = 0
-    wanted: int = 0
+    requested_offset: int = 0
     is_all_sent: bool = False
     idle_rounds: int = 0
 
     def acknowledge(self, offset: int) -> bool:
         """Record the follower's next expected offset and return whether it advanced.
 
-        If it did not, either data was lost or the response is stale; `note_round` resolves that by timeout. Resending
+        If it did not, either data was lost or the response is stale; `count_round` resolves that by timeout. Resending
         immediately would turn every late response into a window of chunks, and every chunk into another response.
         """
-        self.wanted = offset
+        self.requested_offset = offset
         if not self.confirmed < offset <= self.sent:
             return False
         self.confirmed = offset
@@ -65,7 +65,7 @@ class OutgoingSnapshot:
         self.idle_rounds += 1
         if self.idle_rounds > _SNAPSHOT_ROUNDS_MAX:
             self.idle_rounds = 0
-            self.sent = self.confirmed = min(self.wanted, self.sent)
+            self.sent = self.confirmed = min(self.requested_offset, self.sent)
             self.is_all_sent = False
 
     @property
@@ -83,7 +83,7 @@ class FollowerProgress:
     round: int = 0  # latest round that it responded to
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
-    room: DiskStatus = DiskStatus.PLENTY  # its reported disk status
+    disk_status: DiskStatus = DiskStatus.OK  # its reported disk status
     snapshot: OutgoingSnapshot | None = None
     _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each in-flight message
     _sent_bytes: int = 0
@@ -96,7 +96,7 @@ class FollowerProgress:
     @property
     def is_full(self) -> bool:
         """Return whether the follower's disk is full, so that it accepts no entries."""
-        return self.room is DiskStatus.NONE
+        return self.disk_status is DiskStatus.NONE
 
     def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""
@@ -104,9 +104,9 @@ class FollowerProgress:
         self._sent_bytes += size
         self.next_index = last_index + 1
 
-    def on_accepted(self, next_index: int, answered_round: int) -> None:
+    def on_accepted(self, next_index: int, acked_round: int) -> None:
         """Record that the follower has all entries below `next_index`. Later entries stay in flight."""
-        self.accepted_round = max(self.accepted_round, answered_round)
+        self.accepted_round = max(self.accepted_round, acked_round)
         self.acked = max(self.acked, next_index - 1)
         self.next_index = max(self.next_index, next_index)
         while self._sent and self._sent[0][0] <= self.acked:

@@ -77,8 +77,8 @@ class SnapshotCatchup:
         self._is_finishing = False
         self._ready: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None  # complete, waiting for the disk
         self._full_until = 0.0
-        self._outgoing_pace: dict[str, _ProgressTimer] = {}
-        self._incoming_pace = _ProgressTimer(0.0)
+        self._outgoing_timers: dict[str, _ProgressTimer] = {}
+        self._incoming_timer = _ProgressTimer(0.0)
 
     # Leader side
 
@@ -90,7 +90,7 @@ class SnapshotCatchup:
         outgoing = progress.snapshot
         if outgoing is None:
             outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot())
-            self._outgoing_pace[peer] = _ProgressTimer(now())
+            self._outgoing_timers[peer] = _ProgressTimer(now())
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.count_round()
@@ -107,13 +107,13 @@ class SnapshotCatchup:
         is_first = True
         while outgoing.may_send or is_first:
             is_first = False
-            at = outgoing.sent if outgoing.may_send else outgoing.confirmed
+            offset = outgoing.sent if outgoing.may_send else outgoing.confirmed
             size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
-            data, is_last = reader.read(at, size) if size else (b"", False)
-            part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, at, data, is_last, number)
+            data, is_last = reader.read(offset, size) if size else (b"", False)
+            part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, offset, data, is_last, number)
             self._context.network.send(peer, part)
             if size:
-                outgoing.sent = at + len(data)
+                outgoing.sent = offset + len(data)
                 outgoing.is_all_sent = is_last
 
     def on_ack(self, peer: str, message: wire.SnapshotAck) -> None:
@@ -123,10 +123,10 @@ class SnapshotCatchup:
         if outgoing is None or message.state_index != outgoing.reader.index:
             return
         if outgoing.acknowledge(message.offset):
-            pace = self._outgoing_pace[peer]
-            if pace.is_due(now()):
+            timer = self._outgoing_timers[peer]
+            if timer.is_due(now()):
                 self._context.events.log(
-                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **pace.fields(outgoing.confirmed, now())
+                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.fields(outgoing.confirmed, now())
                 )
             if outgoing.may_send:
                 self._send_parts(peer, outgoing, message.round)
@@ -135,11 +135,11 @@ class SnapshotCatchup:
         """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
         outgoing = progress.snapshot
         progress.end_snapshot()
-        pace = self._outgoing_pace.pop(peer, None)
-        if outgoing is not None and pace is not None and outgoing.is_all_sent:
+        timer = self._outgoing_timers.pop(peer, None)
+        if outgoing is not None and timer is not None and outgoing.is_all_sent:
             self._context.stats.snapshots_sent += 1
-            self._context.stats.snapshot_send_seconds.observe(pace.seconds(now()))
-            self._context.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
+            self._context.stats.snapshot_send_seconds.observe(timer.seconds(now()))
+            self._context.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **timer.fields(outgoing.sent, now()))
 
     # Follower side
 
@@ -162,7 +162,7 @@ class SnapshotCatchup:
                 return
             incoming = self._incoming = self._machine.begin_snapshot(part.state_index, part.state_term)
             self._incoming_from = peer
-            self._incoming_pace = _ProgressTimer(now())
+            self._incoming_timer = _ProgressTimer(now())
         if self._is_finishing:
             self._request_offset(peer, part, incoming.stored)
             return
@@ -181,15 +181,15 @@ class SnapshotCatchup:
         """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
         if incoming is self._incoming:
             self._request_offset(peer, part, incoming.stored)
-            pace, current_time = self._incoming_pace, now()
-            if pace.is_due(current_time):
-                fields = pace.fields(incoming.stored, current_time)
+            timer, current_time = self._incoming_timer, now()
+            if timer.is_due(current_time):
+                fields = timer.fields(incoming.stored, current_time)
                 self._context.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
-        room = self._context.space.room if self._full_until <= now() else DiskStatus.NONE
-        self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
+        disk_status = self._context.space.disk_status if self._full_until <= now() else DiskStatus.NONE
+        self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, disk_status))
 
     def _abandon_snapshot(
         self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException
@@ -199,8 +199,8 @@ class SnapshotCatchup:
         incoming.close()
         if isinstance(error, JournalFull) or is_disk_full_error(error):
             self._full_until = now() + DISK_FULL_RETRY_SECONDS
-        why = str(error) or repr(error)
-        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
+        reason = str(error) or repr(error)
+        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=reason)
         self._request_offset(peer, part, 0)
 
     def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
@@ -252,8 +252,8 @@ class SnapshotCatchup:
             return
         incoming.clear()
         self._context.stats.snapshots_received += 1
-        self._context.stats.snapshot_receive_seconds.observe(self._incoming_pace.seconds(now()))
-        fields = self._incoming_pace.fields(incoming.offset, now())
+        self._context.stats.snapshot_receive_seconds.observe(self._incoming_timer.seconds(now()))
+        fields = self._incoming_timer.fields(incoming.offset, now())
         self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
         if part.term == self._raft.term:
             self._send_response(peer, wire.AppendResponse(part.term, part.state_index + 1, True, part.round))

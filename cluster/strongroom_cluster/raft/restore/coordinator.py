@@ -60,7 +60,7 @@ class RestoreHost(Protocol):
         """Return whether entries may be appended now."""
         ...
 
-    def append(self, data: bytes, settled: RestoreCallback) -> int:
+    def append(self, data: bytes, on_settled: RestoreCallback) -> int:
         """Append an entry and return its index."""
         ...
 
@@ -70,9 +70,9 @@ class _RestoreRequest(NamedTuple):
 
     stage: bytes
     term: int
-    settled: RestoreCallback
-    appended: Callable[[int], None]
-    failed: Callable[[str], None]
+    on_settled: RestoreCallback
+    on_appended: Callable[[int], None]
+    on_failed: Callable[[str], None]
 
 
 @dataclass(slots=True)
@@ -104,29 +104,33 @@ class RestoreCoordinator:
         self._configuration = configuration
         self._stages = context.machine.stages
         self._node = node
-        self._order: _RestoreRequest | None = None
-        self._moved = 0.0  # when a node last made progress
+        self._request: _RestoreRequest | None = None
+        self._progress_at = 0.0  # when a node last made progress
         self._majority_since: float | None = None
-        self._sending: dict[str, _OutgoingState] = {}
+        self._outgoing: dict[str, _OutgoingState] = {}
         self._holders: dict[str, set[bytes]] = {}
-        self._refused: dict[str, float] = {}
+        self._rejected_until: dict[str, float] = {}
         self._incoming: _IncomingState | None = None
-        self._heard = now()
+        self._stage_activity = now()
 
     # Interface for the core
 
     @property
     def is_in_progress(self) -> bool:
         """Return whether a restore is being staged from this node, or is in the log and not yet applied."""
-        return self._order is not None or bool(self._context.journal.restores)
+        return self._request is not None or bool(self._context.journal.restores)
 
     def begin(
-        self, stage: bytes, settled: RestoreCallback, appended: Callable[[int], None], failed: Callable[[str], None]
+        self,
+        stage: bytes,
+        on_settled: RestoreCallback,
+        on_appended: Callable[[int], None],
+        on_failed: Callable[[str], None],
     ) -> None:
-        """Start restoring a staged state.
+        """Start restoring a staged state. Raises ProposalRejected.
 
-        On failure, `failed` is called with the reason and the state stays unchanged. Otherwise `appended` is called
-        with the entry's index, and `settled` once the outcome is known. Raises ProposalRejected.
+        On failure, `on_failed` is called with the reason and the state stays unchanged. Otherwise `on_appended` is
+        called with the entry's index, and `on_settled` once the outcome is known.
         """
         if not self._node.may_propose:
             raise ProposalRejected("this node is not the leader")
@@ -134,87 +138,95 @@ class RestoreCoordinator:
             raise ProposalRejected("another snapshot is being restored")
         if not self._stages.has(stage):
             raise ProposalRejected("nothing is staged under this id")
-        self._order = _RestoreRequest(stage, self._raft.term, settled, appended, failed)
-        self._moved = self._heard = now()
+        self._request = _RestoreRequest(stage, self._raft.term, on_settled, on_appended, on_failed)
+        self._progress_at = self._stage_activity = now()
         self._majority_since = None
-        self._refused.clear()
+        self._rejected_until.clear()
         self._node.wake()
 
     def abort(self, reason: str) -> None:
         """Abort the requested restore, unless it is already in the log."""
-        order, self._order = self._order, None
-        if order is None:
+        request, self._request = self._request, None
+        if request is None:
             return
-        for peer in [peer for peer, sending in self._sending.items() if sending.stage == order.stage]:
+        for peer in [peer for peer, outgoing in self._outgoing.items() if outgoing.stage == request.stage]:
             self._stop_sending(peer)
         for peer in self._configuration.progress:
-            self._context.network.send(peer, wire.StageEnd(self._raft.term, order.stage))
+            self._context.network.send(peer, wire.StageEnd(self._raft.term, request.stage))
         self.delete_unreferenced()
-        order.failed(reason)
+        request.on_failed(reason)
 
     def pump(self, current_time: float) -> None:
         """Advance the requested restore and delete abandoned staged states."""
-        for peer in [peer for peer in self._sending if peer not in self._configuration.progress]:
+        for peer in [peer for peer in self._outgoing if peer not in self._configuration.progress]:
             self._stop_sending(peer)
-        if self._order is not None:
-            self._advance_restore(self._order, current_time)
-        if current_time - self._heard > STAGED_TTL_SECONDS:
-            self._heard = current_time
+        if self._request is not None:
+            self._advance_restore(self._request, current_time)
+        if current_time - self._stage_activity > STAGED_TTL_SECONDS:
+            self._stage_activity = current_time
             self.delete_unreferenced()
 
     def delete_unreferenced(self) -> None:
         """Delete the staged states that no log entry or requested restore refers to."""
-        needed = {stage for _, stage in self._context.journal.restores}
-        if self._order is not None:
-            needed.add(self._order.stage)
+        referenced = {stage for _, stage in self._context.journal.restores}
+        if self._request is not None:
+            referenced.add(self._request.stage)
         incoming = self._incoming
-        if incoming is not None and incoming.stage not in needed:
+        if incoming is not None and incoming.stage not in referenced:
             self._drop_incoming()
-        self._stages.delete_except(needed)
+        self._stages.delete_except(referenced)
 
-    def _advance_restore(self, order: _RestoreRequest, current_time: float) -> None:
+    def _advance_restore(self, request: _RestoreRequest, current_time: float) -> None:
         members = self._configuration.members
         voters = set(members.voters)
-        held = {peer for peer in voters if peer == self._context.name or order.stage in self._holders.get(peer, ())}
-        needed = len(voters) // 2 + 1
-        if not self._raft.is_leader or self._raft.term != order.term:
+        staged_voters = {
+            peer for peer in voters if peer == self._context.name or request.stage in self._holders.get(peer, ())
+        }
+        quorum = len(voters) // 2 + 1
+        if not self._raft.is_leader or self._raft.term != request.term:
             self.abort("this node is no longer the leader")
-        elif len(held) >= needed and self._node.may_propose:
+        elif len(staged_voters) >= quorum and self._node.may_propose:
             self._majority_since = current_time if self._majority_since is None else self._majority_since
-            is_worth_waiting = any(
-                peer in members and sending.stage == order.stage and sending.quiet_rounds <= QUIET_ROUNDS_MAX
-                for peer, sending in self._sending.items()
+            has_stragglers = any(
+                peer in members and outgoing.stage == request.stage and outgoing.quiet_rounds <= QUIET_ROUNDS_MAX
+                for peer, outgoing in self._outgoing.items()
             )
-            if is_worth_waiting and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
+            if has_stragglers and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
                 return
-            self._order = None
-            _log.info("committing the snapshot restore", node=self._context.name, holders=",".join(sorted(held)))
-            order.appended(self._node.append(bytes([KIND_RESTORE]) + order.stage, order.settled))
-        elif len(voters - set(self._refused)) < needed:
-            self.abort(f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._refused))}")
-        elif current_time - self._moved > IDLE_TIMEOUT_SECONDS:
-            self.abort(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
+            self._request = None
+            _log.info(
+                "committing the snapshot restore", node=self._context.name, holders=",".join(sorted(staged_voters))
+            )
+            request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage, request.on_settled))
+        elif len(voters - set(self._rejected_until)) < quorum:
+            self.abort(
+                f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._rejected_until))}"
+            )
+        elif current_time - self._progress_at > IDLE_TIMEOUT_SECONDS:
+            self.abort(
+                f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - staged_voters))}"
+            )
 
     # Leader side
 
     def on_elected_leader(self) -> None:
         """Reset the peers' staging progress for a new term."""
-        for peer in list(self._sending):
+        for peer in list(self._outgoing):
             self._stop_sending(peer)
         self._holders.clear()
-        self._refused.clear()
+        self._rejected_until.clear()
 
     def on_disconnected(self, peer: str) -> None:
         """Reset the staging progress of a disconnected peer, which may return without its staged state."""
         self._stop_sending(peer)
         self._holders.pop(peer, None)
-        self._refused.pop(peer, None)
+        self._rejected_until.pop(peer, None)
         if self._incoming is not None and self._incoming.peer == peer:
             self._drop_incoming()  # the sender also starts over
 
     def before_apply(self) -> None:
         """Stop sending both staged states and snapshots, because a staged state is about to replace the store."""
-        for peer in list(self._sending):
+        for peer in list(self._outgoing):
             self._stop_sending(peer)
         for progress in self._configuration.progress.values():
             progress.end_snapshot()
@@ -222,48 +234,50 @@ class RestoreCoordinator:
     def filter_sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
         """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
         if self._context.journal.restores:
-            for at, entry in enumerate(entries):
+            for position, entry in enumerate(entries):
                 if not self.may_send(peer, entry[1]):
-                    return entries[:at]
+                    return entries[:position]
         return entries
 
     def may_send(self, peer: str, index: int) -> bool:
         """Return whether a peer can accept the entry at `index`."""
-        held = self._holders.get(peer, ())
-        return all(at != index or stage in held for at, stage in self._context.journal.restores)
+        peer_stages = self._holders.get(peer, ())
+        return all(
+            restore_index != index or stage in peer_stages for restore_index, stage in self._context.journal.restores
+        )
 
     def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
         stage = self._find_missing_stage(peer, progress)
-        sending = self._sending.get(peer)
-        if sending is not None and sending.stage != stage:
+        outgoing = self._outgoing.get(peer)
+        if outgoing is not None and outgoing.stage != stage:
             self._stop_sending(peer)
-            sending = None
+            outgoing = None
         if stage is None:
             return
-        if sending is None:
-            sending = self._sending[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
+        if outgoing is None:
+            outgoing = self._outgoing[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
         else:
-            sending.quiet_rounds += 1
-            sending.outgoing.count_round()
-        self._send_parts(peer, sending, number)
+            outgoing.quiet_rounds += 1
+            outgoing.outgoing.count_round()
+        self._send_parts(peer, outgoing, number)
 
     def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._context.journal.base_index:
             return None  # it is receiving a snapshot, which must precede the log entries
-        if now() - self._refused.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
+        if now() - self._rejected_until.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
         needed_stages = [stage for _, stage in self._context.journal.restores]
-        if self._order is not None:
-            needed_stages.append(self._order.stage)
-        held = self._holders.get(peer, ())
-        return next((stage for stage in needed_stages if stage not in held and self._stages.has(stage)), None)
+        if self._request is not None:
+            needed_stages.append(self._request.stage)
+        peer_stages = self._holders.get(peer, ())
+        return next((stage for stage in needed_stages if stage not in peer_stages and self._stages.has(stage)), None)
 
-    def _send_parts(self, peer: str, sending: _OutgoingState, number: int) -> None:
-        outgoing = sending.outgoing
+    def _send_parts(self, peer: str, transfer: _OutgoingState, number: int) -> None:
+        outgoing = transfer.outgoing
         while not outgoing.is_all_sent and outgoing.sent - outgoing.confirmed < WINDOW_BYTES:
             data, is_last = outgoing.reader.read(outgoing.sent, PART_BYTES)
-            part = wire.StagePart(self._raft.term, sending.stage, outgoing.sent, data, is_last, number)
+            part = wire.StagePart(self._raft.term, transfer.stage, outgoing.sent, data, is_last, number)
             self._context.network.send(peer, part)
             outgoing.sent += len(data)
             outgoing.is_all_sent = is_last
@@ -272,14 +286,14 @@ class RestoreCoordinator:
         progress = self._configuration.progress.get(peer)
         if not self._raft.is_leader or message.term != self._raft.term or progress is None:
             return
-        if message.is_refused:
-            self._refused[peer] = now()
+        if message.is_rejected:
+            self._rejected_until[peer] = now()
             self._stop_sending(peer)
             self._node.wake()
             return
-        if message.is_whole:
-            self._moved = now()
-            self._refused.pop(peer, None)
+        if message.is_complete:
+            self._progress_at = now()
+            self._rejected_until.pop(peer, None)
             self._holders.setdefault(peer, set()).add(message.stage)
             self._stop_sending(peer)
             self._node.wake()
@@ -288,28 +302,28 @@ class RestoreCoordinator:
             # The peer has lost the staged state, so the restore entry is not in its log either.
             self._holders[peer].discard(message.stage)
             progress.restart(progress.acked + 1)
-        sending = self._sending.get(peer)
-        if sending is not None and sending.stage == message.stage:
-            sending.quiet_rounds = 0
-            if sending.outgoing.acknowledge(message.offset):
-                self._moved = now()
-                self._send_parts(peer, sending, message.round)
+        outgoing = self._outgoing.get(peer)
+        if outgoing is not None and outgoing.stage == message.stage:
+            outgoing.quiet_rounds = 0
+            if outgoing.outgoing.acknowledge(message.offset):
+                self._progress_at = now()
+                self._send_parts(peer, outgoing, message.round)
 
     def _stop_sending(self, peer: str) -> None:
-        sending = self._sending.pop(peer, None)
-        if sending is not None:
-            sending.outgoing.reader.close()
+        outgoing = self._outgoing.pop(peer, None)
+        if outgoing is not None:
+            outgoing.outgoing.reader.close()
 
     # Follower side
 
     def truncate_unstaged(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
-        for at, (data, index, _) in enumerate(message.entries):
+        for position, (data, index, _) in enumerate(message.entries):
             if data[0] == KIND_RESTORE and index > self._context.journal.base_index:
                 stage = data[1:]
                 if (index, stage) not in self._context.journal.restores and not self._stages.has(stage):
                     self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
-                    return structs.replace(message, entries=message.entries[:at])
+                    return structs.replace(message, entries=message.entries[:position])
         return message
 
     def receive(self, peer: str, message: wire.StagePart | wire.StageAck | wire.StageEnd) -> None:
@@ -324,7 +338,7 @@ class RestoreCoordinator:
             self.delete_unreferenced()
 
     def _on_part(self, peer: str, part: wire.StagePart) -> None:
-        self._heard = now()
+        self._stage_activity = now()
         if self._stages.has(part.stage):
             self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
             return

@@ -46,7 +46,7 @@ _INTENT: Final = "installing"
 
 
 class RaftFileJournal(FileJournal):
-    """The journal of a cluster node, under `folder`. Resetting it completes a snapshot installation."""
+    """The journal of a cluster node. Resetting it completes a snapshot installation."""
 
     def __init__(self, directory: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
         self._intent = directory.path / _INTENT
@@ -138,9 +138,9 @@ class FileSnapshots:
         read_view = self._backend.open_read_view()
         return SnapshotStreamReader(read_view, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
-    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileSnapshotWriter":
+    def open_writer(self, index: int, term: int, on_installed: Callable[[], None]) -> "FileSnapshotWriter":
         """Open a writer for an incoming snapshot."""
-        return FileSnapshotWriter(self._directory, self._backend, self._executor, index, term, installed)
+        return FileSnapshotWriter(self._directory, self._backend, self._executor, index, term, on_installed)
 
     def close(self) -> None:
         """Wait for the background thread to finish."""
@@ -157,34 +157,34 @@ class FileSnapshotWriter:
         executor: ThreadPoolExecutor,
         index: int,
         term: int,
-        installed: Callable[[], None],
+        on_installed: Callable[[], None],
     ) -> None:
         self.index, self.offset, self.stored = index, 0, 0
         self._term = term
         self._directory = directory
         self._backend = backend
         self._executor = executor
-        self._installed = installed
+        self._on_installed = on_installed
         self._parser = SnapshotParser()
         self._draft = directory / DRAFT_DIRECTORY
         self._store: LMDBBackend | None = None
         self.failure: BaseException | None = None
-        executor.submit(self._begin)
+        executor.submit(self._open_draft)
 
     def write(self, data: bytes, stored: Callable[[], None]) -> None:
         """Queue the next chunk and call `stored` once it is processed."""
         self.offset += len(data)
 
-        def note(_storing: asyncio.Future[None]) -> None:
+        def report_stored(_future: asyncio.Future[None]) -> None:
             self.stored += len(data)
             stored()
 
-        asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(note)
+        asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(report_stored)
 
-    def finish(self, done: Callable[[BaseException | None], None]) -> None:
-        """Verify the hash and sync on the background thread, then call `done`."""
-        ending = asyncio.wrap_future(self._executor.submit(self._verify_and_sync))
-        ending.add_done_callback(lambda future: done(future.exception()))
+    def finish(self, on_done: Callable[[BaseException | None], None]) -> None:
+        """Verify the hash and sync on the background thread, then call `on_done`."""
+        future = asyncio.wrap_future(self._executor.submit(self._verify_and_sync))
+        future.add_done_callback(lambda future: on_done(future.exception()))
 
     def install(self) -> None:
         """Durably record the intent and swap the snapshot in. Resetting the journal completes the installation.
@@ -195,7 +195,7 @@ class FileSnapshotWriter:
         _rename_to_checkpoint(self._directory, self.index)
         retired = self._backend.replace_with(self._draft / _LIVE / DATA_FILE)
         self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
-        self._installed()
+        self._on_installed()
 
     def clear(self) -> None:
         """Delete the replaced files once the journal has been reset."""
@@ -207,7 +207,7 @@ class FileSnapshotWriter:
 
     # Run on the background thread
 
-    def _begin(self) -> None:
+    def _open_draft(self) -> None:
         try:
             shutil.rmtree(self._draft, ignore_errors=True)
             (self._draft / _CHECKPOINT).mkdir(mode=0o700, parents=True)
@@ -234,8 +234,12 @@ class FileSnapshotWriter:
                 raise self.failure
             machine = StateMachine(store)
             stored_position = (machine.applied_index, machine.applied_term)
-            stated = (self._parser.index, self._parser.term)
-            if not self._parser.is_complete or stored_position != (self.index, self._term) or stated != stored_position:
+            position = (self._parser.index, self._parser.term)
+            if (
+                not self._parser.is_complete
+                or stored_position != (self.index, self._term)
+                or position != stored_position
+            ):
                 raise SnapshotInvalid("the snapshot is truncated, or its index or term differs from the announced one")
             store.sync()
         finally:

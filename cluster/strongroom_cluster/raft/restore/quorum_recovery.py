@@ -36,7 +36,7 @@ _log = structlog.get_logger("strongroom.raft")
 PEERS_FILE: Final = "peers.json"
 APPLIED_PEERS_FILE: Final = "peers.json.applied"
 # Next to the log, or in `raft/` under the configured path, where Vault expects it.
-_PLACES: Final = (Path(PEERS_FILE), Path("raft", PEERS_FILE))
+_PEERS_FILE_LOCATIONS: Final = (Path(PEERS_FILE), Path("raft", PEERS_FILE))
 RECOVERY_FILE: Final = "rescue"
 
 PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
@@ -63,7 +63,7 @@ class QuorumRecovery:
 
 def find_peers_file(directory: Path) -> Path | None:
     """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
-    existing_files = [directory / location for location in _PLACES if (directory / location).exists()]
+    existing_files = [directory / location for location in _PEERS_FILE_LOCATIONS if (directory / location).exists()]
     if len(existing_files) > 1:
         raise QuorumRecoveryRejected(f"there are both {existing_files[0]} and {existing_files[1]}: keep one")
     return existing_files[0] if existing_files else None

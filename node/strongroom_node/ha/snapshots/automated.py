@@ -39,7 +39,7 @@ RETRY_SECONDS: Final = 300.0
 """Retry delay after a failure, unless the schedule's interval is shorter."""
 
 POLL_INTERVAL_SECONDS_MAX: Final = 60.0
-_STRIDE_BYTES: Final = 16 << 20
+_SYNC_INTERVAL_BYTES: Final = 16 << 20
 _PREFIX_CHARACTERS_MAX: Final = 100
 _ERROR_CHARACTERS_MAX: Final = 500
 _NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")

@@ -30,7 +30,7 @@ _log = structlog.get_logger("core.snapshot")
 UPLOAD_BYTES_MAX: Final = 256 << 30
 """Limit on an archive, regardless of free space: a quarter of the LMDB map size."""
 
-_STRIDE_BYTES: Final = 16 << 20
+_SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 """Bytes received between free space checks."""
 
 _VIEW: Final = "core/raft/"
@@ -43,7 +43,7 @@ class RestoreTarget(Protocol):
     """Installs a restored state. Each HA storage has its own implementation."""
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """Return the directory in which drafts are built."""
         ...
 
@@ -65,7 +65,7 @@ class RaftRestoreTarget:
 
     def __init__(self, store: RaftStore) -> None:
         self._store = store
-        self.folder = store.stages.folder
+        self.directory = store.stages.directory
 
     async def restore(self, draft: StageDraft) -> int:
         """Stage the draft and restore it through the log; see `RestoreTarget`."""
@@ -108,9 +108,9 @@ class SnapshotRestorer:
         """Whether an archive is being unpacked or installed. A change of the site's role would then be undone."""
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """Return the directory in which drafts are built."""
-        return self._target.folder
+        return self._target.directory
 
     @property
     def is_busy(self) -> bool:
@@ -128,7 +128,7 @@ class SnapshotRestorer:
         if self._is_busy:
             raise Unavailable("another snapshot is being restored; nothing was done")
         self._is_busy = True
-        file = self._target.folder / UPLOAD
+        file = self._target.directory / UPLOAD
         try:
             await self._spool_upload(upload, file)
             # From here on the restore runs to completion, even if the request is cancelled.
@@ -153,7 +153,7 @@ class SnapshotRestorer:
         self._is_busy = True
         draft: StageDraft | None = None
         try:
-            draft = await self._worker.run(StageDraft, self._target.folder, BUILT)
+            draft = await self._worker.run(StageDraft, self._target.directory, BUILT)
             await fill(draft, await self._reserve_index(), self._worker)
         except BaseException:
             await self._end_installation(draft, on_done)
@@ -220,7 +220,7 @@ class SnapshotRestorer:
             async for data in upload:
                 self._store.barrier.require_unsealed()
                 size += len(data)
-                if size - looked > _STRIDE_BYTES:
+                if size - looked > _SPACE_CHECK_INTERVAL_BYTES:
                     looked = size
                     limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
@@ -239,7 +239,7 @@ class SnapshotRestorer:
         self._membership.is_frozen = self.is_replacing = True
         try:
             self._require_primary_site()
-            draft = await self._worker.run(StageDraft, self._target.folder, BUILT)
+            draft = await self._worker.run(StageDraft, self._target.directory, BUILT)
             unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
             index = await self._target.restore(draft)
             _log.warning(

@@ -149,7 +149,7 @@ class DatabaseBackend(ClusterComponents):
 
     def list_peers(self) -> Mapping[str, Peer]:
         """Return every other node by its id, whether or not it is reachable."""
-        forward = self.store.peering.forward
+        forward = self.store.peer_connections.forward
         return {
             node_id: Peer(node.api_address, partial(forward, node_id, node.cluster_address.removeprefix("https://")))
             for node_id, node in self.roster.all().items()
@@ -277,7 +277,7 @@ class DatabaseBackend(ClusterComponents):
         echo, old_address = decode_echo(payload), self.roster.find(node_id).cluster_address
         is_moved = old_address not in {"", echo.cluster_address}
         if is_moved and not await has_left_address(
-            self.store.peering, node_id, old_address.removeprefix("https://"), echo
+            self.store.peer_connections, node_id, old_address.removeprefix("https://"), echo
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
@@ -320,7 +320,7 @@ class DatabaseBackend(ClusterComponents):
         return NodeStatus(
             applied_index=self.log.applied_index,
             disk_status="full" if self.log.is_blocked_by_full_disk else "ok",
-            disk_free_bytes=measure_free_bytes(self.store.folder),
+            disk_free_bytes=measure_free_bytes(self.store.directory),
         )
 
     def add_change_listener(self, listener: Callable[[], None]) -> None:
@@ -332,7 +332,7 @@ class DatabaseBackend(ClusterComponents):
         metrics.watched += [
             ("raft.commitTime", WatchedSummary(self.log.append_seconds, 1000.0)),
             ("raft.apply.writes", WatchedSummary(self.store.group.batches)),
-            ("raft.read.refused", WatchedCounter(lambda: self.log.reads_refused)),
+            ("raft.read.refused", WatchedCounter(lambda: self.log.reads_rejected)),
         ]
         metrics.readings.append(
             lambda: [

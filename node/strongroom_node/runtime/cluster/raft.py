@@ -69,7 +69,9 @@ class RaftBackend(RaftCluster):
     def list_peers(self) -> Mapping[str, Peer]:
         """Return every other node by its id, whether or not it is reachable."""
         return {
-            node_id: Peer(self.roster.find(node_id).api_address, partial(self.store.peering.forward, node_id, address))
+            node_id: Peer(
+                self.roster.find(node_id).api_address, partial(self.store.peer_connections.forward, node_id, address)
+            )
             for node_id, address in self.log.members.addresses.items()
             if node_id != self.node_id
         }

@@ -78,18 +78,18 @@ PLENTY, LOW, NONE = DiskStatus
 
 def test_disk_status_follows_the_reserve_with_hysteresis() -> None:
     space = DiskSpace(reserve_bytes=100 << 20)
-    assert space.room is PLENTY
+    assert space.disk_status is PLENTY
     assert not space.record_free_space(100 << 20)
     assert space.record_free_space(99 << 20)
-    assert space.room is LOW
+    assert space.disk_status is LOW
     assert not space.is_full
     assert not space.record_free_space(110 << 20)  # free space fluctuates by up to one segment
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=True)
-    assert space.room is NONE
+    assert space.disk_status is NONE
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=False)
-    assert space.room is LOW
+    assert space.disk_status is LOW
     assert space.record_free_space(120 << 20)
-    assert space.room is PLENTY
+    assert space.disk_status is PLENTY
     assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
 
 
@@ -98,7 +98,7 @@ def test_reserve_scales_down_on_a_small_disk() -> None:
     small = DiskSpace(compute_reserve(160 << 20))
     assert small.record_free_space(31 << 20)
     assert small.record_free_space(40 << 20)
-    assert small.room is PLENTY
+    assert small.disk_status is PLENTY
     assert compute_reserve(1 << 40) == 64 << 20
     assert DiskSpace(compute_reserve(1 << 40)).needed_bytes == 80 << 20
 

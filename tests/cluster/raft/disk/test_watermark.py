@@ -154,7 +154,7 @@ def test_killing_all_nodes_at_once_loses_no_acknowledged_entry() -> None:
 
 def open_journal(directory: Path) -> RaftJournal:
     mark = FileWatermark(directory / "acknowledged")
-    return RaftJournal(FileJournal(directory / "journal"), FileVoteStore(directory / "ballot"), mark=mark)
+    return RaftJournal(FileJournal(directory / "journal"), FileVoteStore(directory / "ballot"), watermark_storage=mark)
 
 
 def sync(journal: RaftJournal) -> None:
@@ -164,7 +164,7 @@ def sync(journal: RaftJournal) -> None:
 
 def test_watermark_follows_the_journal(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
-    assert journal.acknowledged.newest == EMPTY_LOG_END
+    assert journal.acknowledged.watermark == EMPTY_LOG_END
     for index in range(1, 11):
         journal.add(b"\x00x", index, 1)
     assert FileWatermark(tmp_path / "acknowledged").load() == (EMPTY_LOG_END, 0)

@@ -39,7 +39,7 @@ async def test_reads_in_one_loop_iteration_share_a_request() -> None:
     assert not late.done()
     core.callbacks[1](None)
     assert late.result() is None
-    assert stats.reads_refused == 1
+    assert stats.reads_rejected == 1
 
 
 async def test_cancelled_batch_is_not_reused_by_later_reads() -> None:

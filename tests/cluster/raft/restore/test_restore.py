@@ -44,9 +44,9 @@ async def stage(store, data, name=STAGE):
     """Stage an archive on a thread, as a node does, so that heartbeats continue."""
 
     def build():
-        file = store.stages.folder / staging.UPLOAD
+        file = store.stages.directory / staging.UPLOAD
         file.write_bytes(data)
-        draft = StageDraft(store.stages.folder, staging.BUILT)
+        draft = StageDraft(store.stages.directory, staging.BUILT)
         unpack_archive(file, draft, RestoreContext(ROOT_KEY, store.applied_index), lambda _get: None, is_forced=False)
         file.unlink()
         return draft

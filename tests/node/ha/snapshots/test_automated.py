@@ -49,7 +49,7 @@ def _add_auto_shortcut(monkeypatch):
 
 
 def list_files(node, directory="n0/snapshots/daily") -> list[str]:
-    return sorted(path.name for path in (node.store.folder.parent / directory).iterdir())
+    return sorted(path.name for path in (node.store.directory.parent / directory).iterdir())
 
 
 async def configure(node, name="daily", **changes):
@@ -75,7 +75,7 @@ async def test_scheduler_takes_a_snapshot_only_when_it_is_due(node):
     scheduler_task = asyncio.ensure_future(node.auto.run())
     await configure(node)
     async with asyncio.timeout(60):
-        while not (node.store.folder / "snapshots" / "daily").exists() or not node.auto.get_status("daily").ended:
+        while not (node.store.directory / "snapshots" / "daily").exists() or not node.auto.get_status("daily").ended:
             await asyncio.sleep(0.005)
     assert len(list_files(node)) == 1
     node.clock += 3599
@@ -110,7 +110,7 @@ async def test_automated_snapshot_can_be_restored(node):
     await node.auto.take_snapshot("daily")
     await node.put("k", "later")
     (name,) = list_files(node)
-    path = node.store.folder / "snapshots" / "daily" / name
+    path = node.store.directory / "snapshots" / "daily" / name
     assert name.startswith("vault-snapshot-daily-")
     assert path.stat().st_mode & 0o777 == 0o600
     with tarfile.open(path) as tar_file:
@@ -123,7 +123,7 @@ async def test_retention_deletes_only_old_snapshots_of_its_own_schedule(node):
     await configure(node, retain=2)
     await configure(node, "daily-2", retain=1)
     await node.auto.take_snapshot("daily-2")
-    directory = node.store.folder / "snapshots" / "daily"
+    directory = node.store.directory / "snapshots" / "daily"
     unrelated = [
         "vault-snapshot-daily-mine.snap",
         "vault-snapshot-daily-20260101T000000Z-1.snap.keep",
@@ -156,8 +156,8 @@ async def test_symlink_created_after_configuration_is_not_followed(node, tmp_pat
     await configure(node)
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
-    (node.store.folder / "snapshots").mkdir()
-    (node.store.folder / "snapshots" / "daily").symlink_to(elsewhere)
+    (node.store.directory / "snapshots").mkdir()
+    (node.store.directory / "snapshots" / "daily").symlink_to(elsewhere)
     await node.auto.take_snapshot("daily")
     assert not list(elsewhere.iterdir())
     snapshot_status = await read_status(node)
@@ -169,7 +169,7 @@ async def test_snapshot_above_local_max_space_is_not_written(node):
     await configure(node)
     await node.auto.take_snapshot("daily")
     (first,) = list_files(node)
-    size = (node.store.folder / "snapshots" / "daily" / first).stat().st_size
+    size = (node.store.directory / "snapshots" / "daily" / first).stat().st_size
     await configure(node, local_max_space=size + 100)
     node.clock += 3600
     await node.auto.take_snapshot("daily")
@@ -190,7 +190,7 @@ async def test_no_snapshot_is_written_to_a_nearly_full_disk(node, monkeypatch):
 
 async def test_incomplete_file_of_a_crash_is_deleted(node):
     await configure(node)
-    directory = node.store.folder / "snapshots" / "daily"
+    directory = node.store.directory / "snapshots" / "daily"
     directory.mkdir(parents=True)
     incomplete = directory / "vault-snapshot-daily-20260101T000000Z-7.snap.incomplete"
     incomplete.write_text("half")

@@ -51,7 +51,7 @@ async def archive(node):
 
 
 def list_staged_files(node) -> list[str]:
-    return sorted(path.name for path in node.store.stages.folder.iterdir())
+    return sorted(path.name for path in node.store.stages.directory.iterdir())
 
 
 async def wait_for_cleanup(node) -> None:
@@ -79,7 +79,7 @@ async def test_upload_file_has_mode_0600(node, archive):
         async def __aiter__(self):
             async for chunk in super().__aiter__():
                 yield chunk
-                modes.extend(path.stat().st_mode & 0o777 for path in node.store.stages.folder.glob("upload"))
+                modes.extend(path.stat().st_mode & 0o777 for path in node.store.stages.directory.glob("upload"))
 
     await node.request("update", SNAPSHOT, upload=ModeRecordingBody(archive, step=1000))
     assert set(modes) == {0o600}
@@ -88,7 +88,7 @@ async def test_upload_file_has_mode_0600(node, archive):
 async def test_symlink_in_place_of_the_upload_is_not_followed(node, archive, tmp_path):
     target = tmp_path / "mine"
     target.write_text("precious")
-    (node.store.stages.folder / "upload").symlink_to(target)
+    (node.store.stages.directory / "upload").symlink_to(target)
     await node.request("update", SNAPSHOT, upload=Body(archive))
     assert target.read_text() == "precious"
 
@@ -150,18 +150,18 @@ async def test_upload_is_rejected_if_its_declared_or_actual_size_is_too_large(no
 
 
 async def test_disk_that_fills_during_a_restore_aborts_it(node, archive, monkeypatch):
-    free = shutil.disk_usage(node.store.stages.folder).free
+    free = shutil.disk_usage(node.store.stages.directory).free
     usage = [free, free, 0, 0, 0, 0, 0, 0]
 
     class Usage:
         def __init__(self) -> None:
             self.free = usage.pop(0) if usage else 0
 
-    monkeypatch.setattr(restoring, "_STRIDE_BYTES", 2000)
+    monkeypatch.setattr(restoring, "_SPACE_CHECK_INTERVAL_BYTES", 2000)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: Usage())
     error = await node.expect_error("update", SNAPSHOT, upload=Body(archive, length=None, step=1000))
     assert isinstance(error, RequestTooLarge)
-    monkeypatch.setattr(restoring, "_STRIDE_BYTES", 1 << 30)
+    monkeypatch.setattr(restoring, "_SPACE_CHECK_INTERVAL_BYTES", 1 << 30)
     usage[:] = [free]  # enough for the upload, but not for the unpacked state
     error = await node.expect_error("update", SNAPSHOT, upload=Body(archive))
     assert isinstance(error, Unavailable)

@@ -50,7 +50,7 @@ async def node(tmp_path):
     async with running_raft_node(tmp_path / "n0", seal=create_static_seal()) as node:
         await fill_node(node)
         yield node
-        assert not list(node.store.stages.folder.iterdir())
+        assert not list(node.store.stages.directory.iterdir())
 
 
 async def upload(node, archive, **options):

@@ -28,7 +28,7 @@ async def node(tmp_path):
         await put(node, "secret/teammate", "before")
         await node.request("update", "secret/metadata/team/changed", custom_metadata={"owner": "ops"})
         yield node
-        assert not list(node.store.stages.folder.iterdir())
+        assert not list(node.store.stages.directory.iterdir())
 
 
 async def undo(node, archive, path="secret/team/", token=None, **query):
