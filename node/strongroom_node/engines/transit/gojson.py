@@ -70,6 +70,14 @@ _NOTHING: Final[dict[str, Any]] = {
     "creation_time": 0,
     "certificate_chain": None,
 }
+VERSION_FIELDS: Final = frozenset(_NOTHING)
+POLICY_FIELDS: Final = frozenset(
+    {"name", "type", "key_size", "keys", "derived", "kdf", "convergent_encryption", "convergent_version"}
+    | {"latest_version", "min_decryption_version", "min_encryption_version", "min_available_version"}
+    | {"archive_version", "archive_min_version", "auto_rotate_period", "Imported", "AllowImportedKeyRotation"}
+    | {"exportable", "allow_plaintext_backup", "deletion_allowed", "soft_deleted", "backup_info", "restore_info"}
+)
+"""The fields of a version and of a policy that `parse_policy` accounts for."""
 _UNREADABLE: Final = (*UNREADABLE, LookupError, AttributeError, ArithmeticError, RecursionError)
 """Errors raised by a malformed document or by invalid key components."""
 
@@ -183,8 +191,7 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
     """Parse a backup into its name, key record (with an empty ID) and versions. Raise BadRequest if it is invalid."""
     try:
         document = json.loads(text)
-        policy, archive = document["policy"], document["archived_keys"]["keys"]
-        return _parse_key_and_versions(policy, archive)
+        return parse_policy(document["policy"], document["archived_keys"]["keys"])
     except BadRequest:
         raise
     except _UNREADABLE as error:
@@ -192,9 +199,8 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
-def _parse_key_and_versions(
-    policy: dict[str, Any], archive: list[dict[str, Any]]
-) -> tuple[str, TransitKey, list[VersionRecord]]:
+def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, TransitKey, list[VersionRecord]]:
+    """Parse the two halves of a backup, which Vault also stores. Malformed input raises more than BadRequest."""
     kind = _read_type(policy)
     latest, available = _require_int(policy["latest_version"]), _require_int(policy.get("min_available_version", 0))
     first = available or 1
@@ -224,6 +230,7 @@ def _parse_key_and_versions(
         auto_rotate=record.validate_rotation_period(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
         key_size=len(stored[-1].secret) if kind.family is KeyFamily.HMAC else 0,
         backed_up=_parse_backup_stamp(policy.get("backup_info")),
+        restored=_parse_backup_stamp(policy.get("restore_info")),
     )
     minimums = {
         "min_decryption": _require_int(policy.get("min_decryption_version", 1)),
@@ -320,7 +327,7 @@ def _read_ec_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if kind.curve is None:
         raise BadRequest("the backup has numbers for a key without a curve")
     numbers = ec.EllipticCurvePublicNumbers(_require_int(entry["ec_x"]), _require_int(entry["ec_y"]), kind.curve)
-    if entry["ec_d"] is None:
+    if entry.get("ec_d") is None:
         return VersionRecord(type=kind.name, public=encode_public_der(numbers.public_key()))
     private = ec.EllipticCurvePrivateNumbers(_require_int(entry["ec_d"]), numbers).private_key()
     return VersionRecord(
@@ -329,7 +336,7 @@ def _read_ec_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
 
 
 def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
-    if (numbers := entry["rsa_key"]) is None:
+    if (numbers := entry.get("rsa_key")) is None:
         half = entry["rsa_public_key"]
         public = rsa.RSAPublicNumbers(_require_int(half["E"]), _require_int(half["N"])).public_key()
         check_key_type(kind, public)
@@ -379,13 +386,12 @@ def _read_creation_time(entry: dict[str, Any]) -> int:
 
 def _read_time(text: str) -> int:
     """Parse an RFC 3339 time into microseconds, or 0 if it is invalid. Go writes nine fractional digits."""
-    seconds_text, point, rest = text.removesuffix("Z").partition(".")
     try:
-        parsed = datetime.fromisoformat(seconds_text).replace(tzinfo=UTC)
+        parsed = datetime.fromisoformat(text)
     except ValueError:
         return 0
-    digits = rest[:6].ljust(6, "0") if point else "0"
-    return max(0, int(parsed.timestamp()) * MICROSECONDS + (int(digits) if digits.isdecimal() else 0))
+    seconds = parsed.replace(microsecond=0, tzinfo=parsed.tzinfo or UTC).timestamp()
+    return max(0, int(seconds) * MICROSECONDS + parsed.microsecond)
 
 
 def _parse_backup_stamp(value: object) -> BackupStamp | None:
@@ -394,4 +400,4 @@ def _parse_backup_stamp(value: object) -> BackupStamp | None:
     return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))
 
 
-__all__ = ["TYPE_NUMBERS", "decode_backup", "encode_backup"]
+__all__ = ["POLICY_FIELDS", "TYPE_NUMBERS", "VERSION_FIELDS", "decode_backup", "encode_backup", "parse_policy"]

@@ -325,6 +325,17 @@ async def test_hmac_key_is_restored_from_either_type_number(transit, number, siz
     assert await transit.post("hmac/copy", input="aGk=") == await transit.post("hmac/k", input="aGk=")
 
 
+async def test_backup_without_null_fields_and_with_local_times_is_restored(transit):
+    """Vault 2.0 writes no nulls, so a version with only a public key has no `ec_d`."""
+    await transit.key(type="ecdsa-p256", **BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
+    entry = document["policy"]["keys"]["1"]
+    document["policy"]["keys"]["1"] = {name: value for name, value in entry.items() if value and name != "ec_d"}
+    document["policy"]["backup_info"]["time"] = "1970-01-01T01:00:01.000002003+01:00"
+    _, key, (version,) = gojson.decode_backup(json.dumps(document).encode())
+    assert (version.secret, key.backed_up.time) == (b"", 1_000_002)
+
+
 async def test_managed_key_of_vault_is_rejected(transit):
     await transit.key(**BACKUP_ALLOWED)
     document = decode_backup(await read_backup(transit))
