@@ -9,7 +9,10 @@ records.
 import asyncio
 import math
 from collections.abc import Iterable
+from itertools import islice
 from typing import Final, NamedTuple
+
+import msgspec
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import CRL_SIGNING, LoadedIssuer, PKIEngine
@@ -252,6 +255,26 @@ def _append_entries(
         grown[key] += engine.view.get(f"{CRLS}{ca_id}/new/{name}") or b""
         sizes[key] = len(grown[key])
     return {key: bytes(content) for key, content in grown.items()}, sizes
+
+
+def adopt_crl(engine: PKIEngine, ca_id: str, head: CRLHead, listed: Iterable[str]) -> None:
+    """Store a CRL that another server signed, on a store that nothing else uses.
+
+    `listed` yields the pending keys of its entries. They move to the parts now, because a rebuild takes only
+    `PENDING_ENTRIES_MAX` entries, and the first CRLs would lack the others.
+    """
+    prefix, keys = f"{CRLS}{ca_id}/", iter(listed)
+    while batch := list(islice(keys, PENDING_ENTRIES_MAX)):
+        changed, sizes = _append_entries(engine, ca_id, head, [key.removeprefix(prefix + "new/") for key in batch])
+        head = msgspec.structs.replace(head, parts=tuple(sorted(sizes.items())))
+        for key, content in changed.items():
+            with engine.view.transaction() as tx:
+                tx.put(f"{prefix}part/{key}", content)
+        with engine.view.transaction() as tx:
+            for key in batch:
+                tx.delete(key)
+    with engine.view.transaction() as tx:
+        tx.put(prefix + "head", records.encode(msgspec.structs.replace(head, is_disabled=True)))
 
 
 async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:

@@ -162,7 +162,8 @@ class StoredCertificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
 class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A revocation: the CA and issuer, the revocation time and reason, and the certificate's expiry (`ends`).
 
-    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1).
+    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1). `authority` is empty if a takeover
+    carried the revocation without its issuer.
     """
 
     authority: str
@@ -176,7 +177,8 @@ class CRLHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The head of a complete CRL, whose DER is `opening`, the bytes of its parts, and `closing`.
 
     `parts` holds each part's key, relative to the CA's prefix, and how many of its bytes belong to this CRL. While CRLs
-    are disabled, the parts are retained but not served.
+    are disabled, the parts are retained but not served. A CRL that Vault signed has the same form: `opening` is all of
+    its DER, and the parts hold its entries for the next rebuild.
     """
 
     number: int

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.pki.acme.jws import parse_jwk, parse_jws, verify_eab, verify_signature
+from strongroom_node.engines.pki.acme.jws import encode_jwk, parse_jwk, parse_jws, verify_eab, verify_signature
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS
 from strongroom_node.engines.pki.acme.records import (
@@ -14,6 +14,7 @@ from strongroom_node.engines.pki.acme.records import (
     ACMEAccount,
     ExternalAccountBinding,
     build_thumbprint_index_key,
+    is_id,
     load_acme_config,
     schedule_deletion,
 )
@@ -67,7 +68,7 @@ async def new_account(call: ACMERequest) -> Response:
 
 def _create_account(tx: Transaction, call: ACMERequest, name: str) -> ACMEAccount:
     account = ACMEAccount(
-        key={field: str(value) for field, value in call.key.as_dict(private=False).items() if field != "kid"},
+        key=encode_jwk(call.key),
         thumbprint=call.key.thumbprint(),
         directory=call.directory,
         created=call.engine.now(),
@@ -103,7 +104,7 @@ def _verify_and_consume_eab(tx: Transaction, call: ACMERequest, document: Any) -
             raise ACMEProblem("externalAccountRequired", "this server requires an external account binding")
         return ""
     name = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
-    binding = BINDINGS.get(tx, name) if isinstance(name, str) and name.isalnum() and name.isascii() else None
+    binding = BINDINGS.get(tx, name) if isinstance(name, str) and is_id(name) else None
     if binding is None or binding.directory != call.directory:
         raise ACMEProblem("unauthorized", "there is no such external account binding for this directory")
     verify_eab(document, binding.secret, call.key, f"{call.base}/new-account")
@@ -155,8 +156,7 @@ async def roll_over_key(call: ACMERequest) -> Response:
     with call.engine.view.transaction() as tx:
         if tx.get(build_thumbprint_index_key(thumbprint, call.directory)) is not None:
             raise ACMEProblem("malformed", "the new key already belongs to an account")
-        fields = {field: str(value) for field, value in key.as_dict(private=False).items() if field != "kid"}
-        account = _update_account(tx, call, key=fields, thumbprint=thumbprint)
+        account = _update_account(tx, call, key=encode_jwk(key), thumbprint=thumbprint)
         tx.delete(build_thumbprint_index_key(call.account.thumbprint, call.directory))
         tx.put(build_thumbprint_index_key(thumbprint, call.directory), call.account_id.encode())
     await tx.commit()

@@ -10,6 +10,7 @@ from strongroom_node.engines.pki.acme import accounts, authorizations, managemen
 from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, load_acme_config
 from strongroom_node.engines.pki.acme.service import (
     SECRET,
+    SECRET_BYTES,
     VERBATIM,
     build_directory_url,
     get_directory_path,
@@ -91,7 +92,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
     def decide(before: Config | None, config_request: Request) -> Config:
         before = before or Config()
-        return _validate_config(
+        return validate_config(
             engine,
             apply_request_fields(before, config_request, max_ttl=int(config_request.get("max_ttl", before.max_ttl))),
         )
@@ -99,7 +100,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     config = await CONFIG.change(engine, request, decide)
     with engine.view.transaction() as tx:
         if tx.get(SECRET) is None:
-            tx.put(SECRET, random_bytes(32))
+            tx.put(SECRET, random_bytes(SECRET_BYTES))
     await tx.commit()
     response = Response(data=_describe_config(config))
     allowed = {name.lower() for name in engine.mount.config.allowed_response_headers}
@@ -113,7 +114,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-def _validate_config(engine: PKIEngine, config: Config) -> Config:
+def validate_config(engine: PKIEngine, config: Config) -> Config:
     """Validate the ACME configuration and return it normalized. Raises BadRequest."""
     if config.eab_policy not in EAB_POLICIES:
         valid = ", ".join(f"'{policy}'" for policy in EAB_POLICIES)

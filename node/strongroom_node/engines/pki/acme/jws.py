@@ -75,6 +75,11 @@ def parse_jwk(document: object) -> Key:
     return key
 
 
+def encode_jwk(key: Key) -> dict[str, str]:
+    """Return the public JWK that an account stores."""
+    return {field: str(value) for field, value in key.as_dict(private=False).items() if field != "kid"}
+
+
 def verify_signature(request: UnverifiedJWS, key: Key) -> None:
     """Raise ACMEProblem unless the key signed the request."""
     algorithm = request.header.get("alg")

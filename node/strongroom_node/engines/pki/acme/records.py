@@ -1,6 +1,7 @@
 """The ACME records below `acme/`: accounts, orders, authorizations, external account bindings and used nonces."""
 
 import math
+import re
 from typing import Final
 
 import msgspec
@@ -27,6 +28,8 @@ MAX_TTL_DEFAULT_SECONDS: Final = 90 * 24 * 3600
 """As in Vault."""
 
 EAB_POLICIES: Final = ("not-required", "new-account-required", "always-required")
+
+_ID: Final = re.compile("[0-9A-Za-z-]{1,64}")
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -118,6 +121,11 @@ BINDINGS: Final = Records("acme/binding/", ExternalAccountBinding)
 AUTHORIZATIONS: Final = Records("acme/authorization/", Authorization)
 ORDERS: Final = Records("acme/order/", Order)
 """Keyed by `<account>/<order>`."""
+
+
+def is_id(text: str) -> bool:
+    """Return whether text can identify an account or an EAB. Ours are alphanumeric, and those from Vault are UUIDs."""
+    return _ID.fullmatch(text) is not None
 
 
 def load_acme_config(engine: PKIEngine) -> Config:

@@ -10,7 +10,14 @@ from joserfc.jwk import Key
 from strongroom_node.engines.pki.acme.jws import parse_jwk, parse_jws, verify_signature
 from strongroom_node.engines.pki.acme.nonces import NONCE_TTL_SECONDS, generate_nonce, verify_nonce
 from strongroom_node.engines.pki.acme.problems import TYPE, ACMEProblem
-from strongroom_node.engines.pki.acme.records import ACCOUNTS, ACMEAccount, Config, load_acme_config, schedule_deletion
+from strongroom_node.engines.pki.acme.records import (
+    ACCOUNTS,
+    ACMEAccount,
+    Config,
+    is_id,
+    load_acme_config,
+    schedule_deletion,
+)
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -22,6 +29,7 @@ from strongroom_storage.view import StorageView
 
 SECRET: Final = "acme/secret"
 """Storage key of the MAC key for the mount's nonces."""
+SECRET_BYTES: Final = 32
 
 VERBATIM: Final = "sign-verbatim"
 
@@ -173,7 +181,7 @@ def check_eab_policy(config: Config, account: ACMEAccount) -> None:
 
 def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, ACMEAccount]:
     name = kid.removeprefix(f"{base}/account/")
-    account = ACCOUNTS.get(engine.view, name) if name.isalnum() and name.isascii() else None
+    account = ACCOUNTS.get(engine.view, name) if is_id(name) else None
     if account is None or account.directory != directory:
         raise ACMEProblem("accountDoesNotExist", "there is no such account at this directory")
     if account.status != "valid":

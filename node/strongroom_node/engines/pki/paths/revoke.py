@@ -59,7 +59,7 @@ _NO_CRL: Final = "The certificate is revoked, and OCSP reports that, but no issu
 _ISSUER_DELETED: Final = (
     "The certificate's issuer was deleted, so no CRL can list it. It will be revoked when you import that issuer again."
 )
-_DEFERRED: Final = "deferred-revocation/"
+DEFERRED: Final = "deferred-revocation/"
 
 _log = structlog.get_logger("pki")
 
@@ -105,7 +105,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
         return await revoke_certificate(engine, certificate, issuer)
     except IssuerMissing:
         with engine.view.transaction() as tx:
-            tx.put(_DEFERRED + format_serial_key(certificate.serial_number), b"")
+            tx.put(DEFERRED + format_serial_key(certificate.serial_number), b"")
         await tx.commit()
         return Response(warnings=[_ISSUER_DELETED])
 
@@ -113,7 +113,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
 async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
     """Revoke the deferred certificates whose issuer has been imported again, and return the warnings."""
     warnings: list[str] = []
-    for serial in engine.view.list_page(_DEFERRED):
+    for serial in engine.view.list_page(DEFERRED):
         try:
             if stored := find_stored_certificate(engine, int(serial, 16)):
                 await revoke_certificate(engine, *stored)
@@ -122,7 +122,7 @@ async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
         except BadRequest as error:
             warnings.append(f"the deferred revocation of {format_serial(int(serial, 16))} failed: {error}")
         with engine.view.transaction() as tx:
-            tx.delete(_DEFERRED + serial)
+            tx.delete(DEFERRED + serial)
         await tx.commit()
     return warnings
 
@@ -199,7 +199,7 @@ async def revoke_certificate(
             revocation = RevocationRecord(
                 authority=signer.ca_id, time=now, ends=not_after, issuer=issuer, reason=reason
             )
-            _record_revocation(tx, certificate.serial_number, revocation)
+            record_revocation(tx, certificate.serial_number, revocation)
             if tx.get(CERTIFICATES + serial) is None:
                 put_certificate(
                     tx,
@@ -207,6 +207,12 @@ async def revoke_certificate(
                         to_issued_certificate(certificate), issuer, extract_indexed_names(certificate)
                     ),
                 )
+        elif not revocation.authority and find_stored_certificate(engine, certificate.serial_number) == (
+            certificate,
+            "",
+        ):
+            revocation = msgspec.structs.replace(revocation, authority=signer.ca_id, issuer=signer_id)
+            record_revocation(tx, certificate.serial_number, revocation)
         elif revocation.authority != signer.ca_id:
             raise BadRequest(_SERIAL_CONFLICT)
     await tx.commit()
@@ -218,7 +224,7 @@ async def revoke_certificate(
     return response
 
 
-def _record_revocation(tx: Transaction, number: int, revocation: RevocationRecord) -> None:
+def record_revocation(tx: Transaction, number: int, revocation: RevocationRecord) -> None:
     """Store a revocation under its serial number, and as a pending entry for the next CRL."""
     serial = format_serial_key(number)
     tx.put(REVOKED + serial, records.encode(revocation))
@@ -272,7 +278,7 @@ def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tupl
     ca_id = load_issuer(tx, signer).ca_id
     before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
     if before is None:
-        _record_revocation(tx, serial, RevocationRecord(authority=ca_id, time=now, ends=issuer.ends, issuer=signer))
+        record_revocation(tx, serial, RevocationRecord(authority=ca_id, time=now, ends=issuer.ends, issuer=signer))
     elif before.authority != ca_id:
         return "", [_SERIAL_CONFLICT]
     return ca_id, []
