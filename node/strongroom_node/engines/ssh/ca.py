@@ -69,13 +69,8 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
         private = await engine.system.run_long(key_spec.generate_key)
     else:
-        private = await engine.system.run_blocking(_import_key_pair, private_text, public_text)
-    stored = StoredCA(
-        private=private.private_bytes(
-            serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ),
-        public=keypair.encode_public_key(private.public_key()) + "\n" if generated else public_text,
-    )
+        private = await engine.system.run_blocking(import_key_pair, private_text, public_text)
+    stored = build_stored_ca(private, public_text)
 
     def first(before: StoredCA | None, _request: Request) -> StoredCA:
         if before is not None:
@@ -87,7 +82,17 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     return None if is_explicit_import else Response(data={"public_key": stored.public})
 
 
-def _import_key_pair(private_text: str, public_text: str) -> PrivateKey:
+def build_stored_ca(private: PrivateKey, public_text: str) -> StoredCA:
+    """Build the record of a CA. `public_text` is the public key as it was imported, or empty for a generated key."""
+    return StoredCA(
+        private=private.private_bytes(
+            serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        ),
+        public=public_text or keypair.encode_public_key(private.public_key()) + "\n",
+    )
+
+
+def import_key_pair(private_text: str, public_text: str) -> PrivateKey:
     """Parse an imported key pair, check that its keys match, and return the private key. Raises BadRequest."""
     for name, text in (("public_key", public_text), ("private_key", private_text)):
         if not text:

@@ -85,18 +85,23 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
     if not _is_host_allowed(role, address, name in _get_zero_address_roles(engine)):
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = generate_uuid7(engine.system.now())
-    record = _build_otp_path(password)
+    record = build_otp_path(password)
     intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": record}))
     return await intent.settle(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
-        lambda tx: tx.put(record, _encode(OTPRecord(username=username, ip=address, role_name=name))),
+        lambda tx: put_otp(tx, record, OTPRecord(username=username, ip=address, role_name=name)),
     )
 
 
-def _build_otp_path(password: str) -> str:
+def build_otp_path(password: str) -> str:
     """Return the storage path of an OTP."""
     timed, digest = _TIMED.match(password), hashlib.sha256(password.encode(errors="replace")).hexdigest()
     return OTPS + "".join(timed.groups() if timed else ()) + digest
+
+
+def put_otp(tx: Transaction, path: str, record: OTPRecord) -> None:
+    """Store an OTP's record. Its lease must name the same path."""
+    tx.put(path, _encode(record))
 
 
 def _delete_otp(tx: Transaction, lease: Mapping[str, str]) -> None:
@@ -113,7 +118,7 @@ async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Respons
         return Response(data={"message": _ECHO[1]})
     if len(password) > _CHARACTERS_MAX:
         raise BadRequest("OTP not found")
-    record = _build_otp_path(password)
+    record = build_otp_path(password)
     with engine.view.transaction() as tx:
         packed = tx.get(record)
         if packed is None:

@@ -48,7 +48,11 @@ def _build_signing_role(request: Request) -> SigningRole:
     for name in ("ttl", "max_ttl", "not_before_duration"):
         role_fields[name] = int(request.get(name, 0))
     role_fields["algorithm_signer"] = request.get("algorithm_signer") or "default"
-    role = SigningRole(**role_fields)
+    return validate_signing_role(SigningRole(**role_fields))
+
+
+def validate_signing_role(role: SigningRole) -> SigningRole:
+    """Validate a signing role and return it. Raises BadRequest."""
     if not role.allow_user_certificates and not role.allow_host_certificates:
         raise BadRequest("Either 'allow_user_certificates' or 'allow_host_certificates' must be set to 'true'")
     if role.ttl > role.max_ttl > 0:
@@ -71,7 +75,13 @@ def _parse_key_lengths(lengths_by_type: dict[str, Any]) -> dict[str, tuple[int, 
 
 
 def _build_otp_role(request: Request) -> OTPRole:
-    role = OTPRole(**_collect_fields(request, OTPRole) | {"port": request.get("port") or PORT_DEFAULT})
+    return validate_otp_role(
+        OTPRole(**_collect_fields(request, OTPRole) | {"port": request.get("port") or PORT_DEFAULT})
+    )
+
+
+def validate_otp_role(role: OTPRole) -> OTPRole:
+    """Validate an OTP role and return it. Raises BadRequest."""
     if not role.default_user:
         raise BadRequest("missing default user")
     if not 0 < role.port < 65536:

@@ -82,7 +82,7 @@ def _import_key(request: Request) -> StoredTOTPKey:
     issuer, account = request.get("issuer", ""), request.get("account_name", "")
     if not (url := request.get("url", "")):
         return StoredTOTPKey(
-            totp=_build_totp(request, _decode_secret(request.get("key", ""))), issuer=issuer, account=account
+            totp=_build_totp(request, decode_secret(request.get("key", ""))), issuer=issuer, account=account
         )
     try:
         parts = urlsplit(url)
@@ -95,7 +95,7 @@ def _import_key(request: Request) -> StoredTOTPKey:
     issuer, account = (before, after) if colon else (issuer, before)
     totp = _build_totp(
         request,
-        _decode_secret(query_parameters.get("secret", "")),
+        decode_secret(query_parameters.get("secret", "")),
         period=_parse_url_number(query_parameters, "period"),
         digits=_parse_url_number(query_parameters, "digits"),
         algorithm=query_parameters.get("algorithm", ""),
@@ -103,7 +103,8 @@ def _import_key(request: Request) -> StoredTOTPKey:
     return StoredTOTPKey(totp=totp, issuer=query_parameters.get("issuer") or issuer, account=account)
 
 
-def _decode_secret(text: str) -> bytes:
+def decode_secret(text: str) -> bytes:
+    """Decode a base32 secret in either case, with or without padding. Raises BadRequest."""
     if not text:
         raise BadRequest("the key value is required")
     if len(text) > 2 * SECRET_BYTES_MAX:  # base32 encodes five bytes as eight characters
