@@ -9,6 +9,18 @@ def assert_same_reads(server, reads, *, ignored=()):
         _assert_same(server.get(path), before, ignored, path)
 
 
+def record_reads(api, mount, paths):
+    return {f"{mount}/{path}": api.get(f"{mount}/{path}") for path in paths}
+
+
+def assert_identical_reads(server, reads, *, ignored=()):
+    """Assert like `assert_same_reads`, and also that no field that was false or empty is set now."""
+    assert_same_reads(server, reads, ignored=ignored)
+    for path, before in reads.items():
+        after = server.get(path)
+        assert not [name for name, value in before.items() if not value and after.get(name)], path
+
+
 def _assert_same(after, before, ignored, location):
     if not isinstance(before, dict):
         assert _truncate_time(after) == _truncate_time(before), f"{location}: {after!r} was {before!r}"

@@ -6,6 +6,10 @@ from typing import Any, Final
 ENGINES: Final[dict[str, str]] = {
     "database": "engines.external.database",
     "kv": "engines.kv",
+    "pki": "engines.pki",
+    "ssh": "engines.ssh",
+    "totp": "engines.totp",
+    "transit": "engines.transit",
 }
 """The module with the `CONVERTER` of each secrets engine, by our name of its type."""
 

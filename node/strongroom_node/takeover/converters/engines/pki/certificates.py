@@ -1,0 +1,110 @@
+"""The certificates and revocations of a PKI mount, converted one at a time."""
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.crl_publisher import REVOKED, put_pending_entry
+from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, LoadedIssuer, load_directory, load_issuer
+from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
+from strongroom_node.engines.pki.paths.revoke import DEFERRED, record_revocation
+from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.crl_builder import encode_entry
+from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id, decode_subject_key_id
+from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.engines.pki.x509.signer import to_issued_certificate
+from strongroom_node.engines.pki.x509.subjects import DistinguishedName
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_storage.transaction import Transaction
+
+
+class _IssuerIndex:
+    """The carried issuers of a mount, by ID and by subject."""
+
+    def __init__(self, mount: SourceMount) -> None:
+        directory = load_directory(mount.view, ISSUER_DIRECTORY)
+        self.by_id = {issuer_id: load_issuer(mount.view, issuer_id) for issuer_id in directory.names}
+        self.default: LoadedIssuer | None = self.by_id.get(directory.default)
+        self._by_subject: dict[DistinguishedName, list[tuple[str, bytes | None]]] = {}
+        for issuer_id in sorted(self.by_id, key=lambda issuer_id: issuer_id != directory.default):
+            certificate = self.by_id[issuer_id].certificate
+            key_id = decode_subject_key_id(certificate.extensions)
+            self._by_subject.setdefault(certificate.subject, []).append((issuer_id, key_id))
+
+    def find_signer(self, certificate: ParsedCertificate) -> str:
+        """Return the ID of the issuer of a stored certificate, or "".
+
+        The mount has signed or verified each one, so an unambiguous key ID saves the cost of a signature check.
+        """
+        candidates = self._by_subject.get(certificate.issuer, [])
+        wanted = decode_authority_key_id(certificate.extensions)
+        matches = [issuer_id for issuer_id, key_id in candidates if wanted and key_id == wanted]
+        if len({self.by_id[issuer_id].ca_id for issuer_id in matches}) == 1:
+            return matches[0]
+        return next((other for other, _ in candidates if certificate.is_signed_by(self.by_id[other].certificate)), "")
+
+
+def convert_certificates(mount: SourceMount) -> None:
+    """Convert the inventory, and store each revocation with a pending CRL entry.
+
+    Revocations are essential: without one of them, the CA would vouch for a revoked certificate again.
+    """
+    issuers = _IssuerIndex(mount)
+    for record in mount.scan("certs/"):
+        with mount.item(f"cert/{record.name}", "certificates") as item, omit_on_error("it is not a valid certificate"):
+            certificate = ParsedCertificate(item.read(record))
+            _put_certificate(item.tx, certificate, issuers.find_signer(certificate))
+    has_orphans = False
+    for record in mount.scan("revoked/"):
+        with mount.item(f"cert/{record.name}", "revocations", is_essential=True) as item:
+            has_orphans |= not _convert_revocation(item, item.read_json(record), issuers)
+    if has_orphans:
+        reason = "some revoked certificates have no issuer here; import it to list them on its own CRL"
+        mount.report_change("certs/revoked", reason)
+    for issuer in issuers.by_id.values():  # Vault lists a revoked issuer even without a revocation record
+        if issuer.stored.revoked and len(issuer.stored.chain) > 1:
+            with mount.view.transaction() as tx:
+                _put_revocation(tx, issuer.certificate, issuer.stored.revoked, issuer.stored.chain[1], issuers)
+
+
+def _put_certificate(tx: Transaction, certificate: ParsedCertificate, issuer_id: str) -> None:
+    names = extract_indexed_names(certificate)
+    put_certificate(tx, build_storage_entries(to_issued_certificate(certificate), issuer_id, names))
+
+
+def _convert_revocation(item: Item, fields: JSONFields, issuers: _IssuerIndex) -> bool:
+    """Convert a revocation, and return whether the mount has its issuer."""
+    certificate = ParsedCertificate(fields.data("certificate_bytes"))
+    seconds = fields.integer("revocation_time")
+    time = int(fields.time("revocation_time_utc")) or seconds
+    issuer_id = fields.text("issuer_id")
+    if issuer_id not in issuers.by_id:
+        issuer_id = issuers.find_signer(certificate)
+    if item.tx.get(CERTIFICATES + format_serial_key(certificate.serial_number)) is None:
+        _put_certificate(item.tx, certificate, issuer_id)
+    _put_revocation(item.tx, certificate, time, issuer_id, issuers)
+    item.report_write_time(time)
+    return bool(issuer_id)
+
+
+def _put_revocation(
+    tx: Transaction, certificate: ParsedCertificate, time: int, issuer_id: str, issuers: _IssuerIndex
+) -> None:
+    """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists one that has no issuer."""
+    serial = format_serial_key(certificate.serial_number)
+    if tx.get(REVOKED + serial) is not None:
+        return
+    issuer = issuers.by_id.get(issuer_id)
+    not_after = int(certificate.not_valid_after_utc.timestamp())
+    revocation = RevocationRecord(authority=issuer.ca_id if issuer else "", time=time, ends=not_after, issuer=issuer_id)
+    if issuer is not None and issuer.certificate != certificate:  # a root is not on its own CRL
+        record_revocation(tx, certificate.serial_number, revocation)
+        return
+    tx.put(REVOKED + serial, records.encode(revocation))
+    if issuer is None:
+        tx.put(DEFERRED + serial, b"")
+        if issuers.default is not None:
+            put_pending_entry(
+                tx, issuers.default.ca_id, not_after, serial, encode_entry(certificate.serial_number, time)
+            )

@@ -1,0 +1,83 @@
+"""The URL, CRL and auto-tidy settings of a PKI mount."""
+
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.pki.engine import CLUSTER, CRL_CONFIG, DEFAULT_CRL_CONFIG, URLS
+from strongroom_node.engines.pki.paths.crl import validate_crl_config
+from strongroom_node.engines.pki.paths.tidy import AUTO_TIDY, AutoTidyConfig, TidyOptions
+from strongroom_node.engines.pki.paths.urls import URL_LIST_NAMES
+from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs, CRLConfig
+from strongroom_node.sdk.parsing.durations import format_duration
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.structs import read_struct
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+
+_CRL_DURATIONS: Final = ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "delta_rebuild_interval")
+
+
+def convert_config(mount: SourceMount) -> None:
+    """Convert the settings. Without its URLs, a mount would issue certificates whose revocation nobody checks."""
+    if record := mount.get("urls"):
+        with mount.item("config/urls", is_essential=True) as item:
+            URLS.put(item.tx, "", None, read_urls(item.read_json(record)))
+    if record := mount.get("config/cluster"):
+        with mount.item("config/cluster") as item:
+            CLUSTER.put(item.tx, "", None, _read_cluster(item.read_json(record)))
+    if record := mount.get("config/crl"):
+        with mount.item("config/crl") as item:
+            CRL_CONFIG.put(item.tx, "", None, _read_crl_config(item.read_json(record)))
+    if record := mount.get("config/auto-tidy"):
+        with mount.item("config/auto-tidy") as item:
+            AUTO_TIDY.put(item.tx, "", None, _read_auto_tidy(item.read_json(record)))
+    mount.discard("config/auto-tidy-last-run")
+
+
+def read_urls(fields: JSONFields) -> CertificateURLs:
+    """Read the URLs of a mount or an issuer. They stay as they are in old certificates, even without a scheme."""
+    urls = read_struct(fields, CertificateURLs)
+    if not all(url.isascii() for name in URL_LIST_NAMES for url in getattr(urls, name)):
+        raise Omitted("a URL is not ASCII, so no certificate can contain it")
+    return urls
+
+
+def _read_cluster(fields: JSONFields) -> ClusterURLs:
+    urls = {name: fields.text(name) for name in ("path", "aia_path")}
+    return ClusterURLs(
+        path=urls["path"].rstrip("/"),
+        aia_path=urls["aia_path"].rstrip("/"),
+        as_written={name: url for name, url in urls.items() if url.endswith("/")},
+    )
+
+
+def _read_crl_config(fields: JSONFields) -> CRLConfig:
+    fields.ignore("version")
+    config = read_struct(
+        fields,
+        CRLConfig,
+        max_crl_entries=fields.integer("max_crl_entries") or DEFAULT_CRL_CONFIG.max_crl_entries,
+        **{name: fields.text(name) or getattr(DEFAULT_CRL_CONFIG, name) for name in _CRL_DURATIONS},
+    )
+    with omit_on_error("its durations are not valid here"):
+        return validate_crl_config(config)
+
+
+def _read_auto_tidy(fields: JSONFields) -> AutoTidyConfig:
+    fields.ignore("tidy_cert_metadata", "tidy_cmpv2_nonce_store")  # neither kind of data exists here
+    defaults = AutoTidyConfig()
+    options = read_struct(
+        fields,
+        TidyOptions,
+        page_size=fields.integer("page_size") or defaults.options.page_size,
+        pause_duration=format_duration(fields.seconds("pause_duration")),
+        **_read_durations(fields, defaults.options, "safety_buffer"),
+    )
+    return read_struct(fields, AutoTidyConfig, options=options, **_read_durations(fields, defaults, "_duration"))
+
+
+def _read_durations(fields: JSONFields, defaults: msgspec.Struct, suffix: str) -> dict[str, Any]:
+    """Read the durations whose names have a suffix. One that an old record lacks gets its default."""
+    names = (name for name in defaults.__struct_fields__ if name.endswith(suffix))
+    return {name: int(fields.seconds(name)) or getattr(defaults, name) for name in names}

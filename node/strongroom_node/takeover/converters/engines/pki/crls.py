@@ -1,0 +1,127 @@
+"""The CRLs of a PKI mount. The old ones are served until the first rebuild, whose number is higher."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, cast
+
+from cryptography import x509
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.crl_publisher import (
+    CRLS,
+    REVOKED,
+    adopt_crl,
+    build_pending_key,
+    find_revocation_signer,
+    map_cas_to_issuers,
+    publish_crl,
+)
+from strongroom_node.engines.pki.engine import PKIEngine
+from strongroom_node.engines.pki.records import CRLHead, DeltaCRL
+from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.engines.pki.issuers import MIGRATION_LOG
+from strongroom_node.takeover.errors import FormatInvalid
+from strongroom_node.takeover.records import Outcome, Record
+
+DER_BYTES_MAX: Final = 512 << 10
+"""An old CRL is stored in one record, which may have 1 MiB. A larger one is signed again by the takeover."""
+
+_OBSOLETE: Final = ("crl", "crls/", "delta-crl", "delta-wal/", "unified-crls/", "unified-delta-wal/")
+
+
+@dataclass(frozen=True, slots=True)
+class _OldCRL:
+    """A CRL that the old server signed. Times are Unix seconds, and `number` is 0 if it has none."""
+
+    record: Record
+    der: bytes
+    parsed: x509.CertificateRevocationList
+    number: int
+    this_update: int
+    next_update: int
+
+
+def convert_crls(mount: SourceMount) -> None:
+    """Store the CRL of each CA that has its key."""
+    engine = cast("PKIEngine", mount.engine)
+    locations = _locate_crls(mount, engine)
+    for ca_id in map_cas_to_issuers(engine):
+        _convert_crl(mount, engine, ca_id, *locations.get(ca_id, (0, "")))
+    mount.discard(*_OBSOLETE)
+
+
+def _locate_crls(mount: SourceMount, engine: PKIEngine) -> dict[str, tuple[int, str]]:
+    """Return for each CA the last CRL number that it has used, and the storage key of its complete CRL."""
+    directory = engine.get_issuer_directory()
+    locations = {}
+    if directory.default and not mount.get(MIGRATION_LOG):
+        locations[engine.get_issuer(directory.default).ca_id] = 0, "crl"
+    if record := mount.get("crls/config"):
+        with mount.item("crl", is_essential=True) as item:
+            fields = item.read_json(record)
+            fields.ignore("last_complete_number_map", "crl_expiration_map", "last_modified", "delta_last_modified")
+            next_numbers = fields.raw("crl_number_map") or {}
+            for issuer_id, crl_id in fields.text_map("issuer_id_crl_map").items():
+                if issuer_id in directory.names:
+                    ca_id = engine.get_issuer(issuer_id).ca_id
+                    location = max(0, int(next_numbers.get(crl_id, 0)) - 1), f"crls/{crl_id}"
+                    locations[ca_id] = max(location, locations.get(ca_id, location))
+    return locations
+
+
+def _read_crl(mount: SourceMount, key: str) -> _OldCRL | None:
+    """Return a CRL, or None if it is missing or unreadable. The revocations suffice to sign another."""
+    if record := mount.get(key):
+        with suppress(FormatInvalid, x509.InvalidVersion, *UNREADABLE):
+            der = record.peek()
+            crl = x509.load_der_x509_crl(der)
+            values = (extension.value for extension in crl.extensions)
+            number = next((value.crl_number for value in values if isinstance(value, x509.CRLNumber)), 0)
+            next_update = crl.next_update_utc or crl.last_update_utc
+            return _OldCRL(record, der, crl, number, int(crl.last_update_utc.timestamp()), int(next_update.timestamp()))
+    return None
+
+
+def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number: int, key: str) -> None:
+    complete = _read_crl(mount, key) if key else None
+    delta = _read_crl(mount, f"{key}-delta") if complete else None
+    old_crls = [crl for crl in (complete, delta) if crl]
+    highest = max((crl.number for crl in old_crls), default=0)
+    listed = _iter_pending_keys(mount, ca_id, complete.parsed) if complete else ()
+    # The next number follows from those of the stored CRLs, so they must include the last one that was used.
+    if complete and highest >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
+        head = CRLHead(
+            number=complete.number,
+            made=complete.this_update,
+            ends=complete.next_update,
+            opening=complete.der,
+            closing=b"",
+        )
+        adopt_crl(engine, ca_id, head, listed)
+        if delta:
+            stored = DeltaCRL(number=delta.number, made=delta.this_update, ends=delta.next_update, list=delta.der)
+            with mount.view.transaction() as tx:
+                tx.put(f"{CRLS}{ca_id}/delta", records.encode(stored))
+        for crl in old_crls:
+            mount.store.settle(crl.record.number, Outcome.CARRIED)
+        return
+    adopt_crl(
+        engine, ca_id, CRLHead(number=max(highest, last_number), made=0, ends=0, opening=b"", closing=b""), listed
+    )
+    if find_revocation_signer(engine, ca_id) is not None:
+        mount.conversion.run(publish_crl(engine, ca_id))
+    elif complete:
+        mount.omit("crl", "an old CRL cannot be stored, and no issuer of its CA may sign another", complete.record)
+
+
+def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevocationList) -> Iterator[str]:
+    """Yield the pending entries that a CRL lists. The others stay pending, for the next delta or complete CRL."""
+    for entry in crl:
+        serial = format_serial_key(entry.serial_number)
+        if packed := mount.view.get(REVOKED + serial):
+            key = build_pending_key(ca_id, records.decode_revoked(packed).ends, serial)
+            if mount.view.index_of(key):
+                yield key

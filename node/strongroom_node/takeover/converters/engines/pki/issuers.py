@@ -1,0 +1,178 @@
+"""The keys and issuers of a PKI mount, with their IDs, names and defaults."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.engine import (
+    CRL_SIGNING,
+    ISSUER_DIRECTORY,
+    ISSUERS_MAX,
+    ISSUING,
+    KEY_DIRECTORY,
+    KEYS,
+    LoadedIssuer,
+    LoadedKey,
+    load_directory,
+    load_issuer,
+)
+from strongroom_node.engines.pki.issuer_store import (
+    add_issuer,
+    add_key,
+    check_name,
+    has_crl_sign,
+    put_issuer,
+    update_chains,
+)
+from strongroom_node.engines.pki.records import CAKey, Issuer, NameDirectory
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
+from strongroom_node.engines.pki.x509.keypair import PrivateKey, encode_private_der, encode_public_der, parse_ca_key
+from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.engines.pki.config import read_urls
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+MIGRATION_LOG: Final = "config/legacyMigrationBundleLog"
+"""Vault 1.11 and later write this record when they have imported the legacy bundle, or found none."""
+
+_OCSP_SIGNING: Final = "ocsp-signing"
+_USAGE_BITS: Final = {CRL_SIGNING: 4, ISSUING: 2, _OCSP_SIGNING: 8}
+_LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
+_ALGORITHMS: Final = {
+    0: "",
+    4: "SHA256WithRSA",
+    5: "SHA384WithRSA",
+    6: "SHA512WithRSA",
+    10: "ECDSAWithSHA256",
+    11: "ECDSAWithSHA384",
+    12: "ECDSAWithSHA512",
+    13: "SHA256WithRSAPSS",
+    14: "SHA384WithRSAPSS",
+    15: "SHA512WithRSAPSS",
+    16: "Ed25519",
+}
+"""By the number of Go's `x509.SignatureAlgorithm`."""
+
+
+def convert_issuers(mount: SourceMount) -> None:
+    """Convert the keys and the issuers, or else the single CA of a mount from before Vault 1.11."""
+    old_chains: dict[str, set[bytes]] = {}
+    _convert_directory(mount, KEY_DIRECTORY, "key", _convert_key)
+    _convert_directory(mount, ISSUER_DIRECTORY, "issuer", partial(_convert_issuer, old_chains))
+    if (bundle := mount.get("config/ca_bundle")) and not mount.get(MIGRATION_LOG):
+        with mount.item("config/ca", "issuers", is_essential=True) as item:
+            _convert_bundle(item, item.read_json(bundle))
+    _complete_chains(mount, old_chains)
+    mount.discard(MIGRATION_LOG, "config/ca_bundle", "config/ca_bundle.bak", "ca")
+
+
+def _convert_directory(
+    mount: SourceMount, path: str, kind: str, convert_entry: Callable[[Item, str, JSONFields], None]
+) -> None:
+    """Convert all keys or all issuers. If the default is omitted, no other takes its role."""
+    default, follows_latest, names = "", False, dict[str, str]()
+    if config := mount.get(path):
+        with mount.item(path, is_essential=True) as item:
+            fields = item.read_json(config)
+            default = fields.text("default")
+            follows_latest = fields.boolean("default_follows_latest_issuer")
+    for record in mount.scan(f"config/{kind}/"):
+        with mount.item(f"{kind}/{record.name}", f"{kind}s") as item:
+            fields = item.read_json(record)
+            fields.ignore_default("id", record.name)
+            if record.name != default and len(names.keys() | {default} - {""}) >= ISSUERS_MAX:
+                raise Omitted(f"a mount can have at most {ISSUERS_MAX} {kind}s")
+            with omit_on_error("its name is not valid here"):
+                name = check_name(NameDirectory(names=names), path, fields.text("name"))
+            convert_entry(item, record.name, fields)
+        if item.is_carried:
+            names[record.name] = name
+    directory = NameDirectory(names=names, default=default if default in names else "", follows_latest=follows_latest)
+    with mount.view.transaction() as tx:
+        tx.put(path, records.encode(directory))
+
+
+def _parse_key(text: str) -> PrivateKey:
+    with omit_on_error("it is an external key, or its type or size is not supported"):
+        (block,) = parse_pem_blocks(text)
+        return parse_ca_key(block)
+
+
+def _parse_certificate(text: str) -> ParsedCertificate:
+    with omit_on_error("its certificate is malformed, or has a key type that is not supported"):
+        (block,) = parse_pem_blocks(text)
+        certificate = parse_certificate(block.der)
+        certificate.public_key()
+        return certificate
+
+
+def _convert_key(item: Item, key_id: str, fields: JSONFields) -> None:
+    fields.ignore("private_key_type", "public_key")
+    private = _parse_key(fields.text("private_key"))
+    key = CAKey(private=encode_private_der(private), public=encode_public_der(private.public_key()))
+    item.tx.put(KEYS + key_id, records.encode(key))
+
+
+def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: str, fields: JSONFields) -> None:
+    fields.ignore("serial_number", "revocation_time_utc")
+    certificate = _parse_certificate(fields.text("certificate"))
+    key_id = fields.text("key_id")
+    key = item.tx.get_checked(KEYS + key_id, LoadedKey) if key_id else None
+    if key_id and (key is None or key.stored.public != encode_public_der(certificate.public_key())):
+        item.report_change("it cannot sign, because its key is not carried")
+        key_id = ""
+    revocation_time = fields.integer("revocation_time")
+    revoked = (revocation_time or 1) if fields.boolean("revoked") else 0
+    issuer = Issuer(
+        certificate=certificate.der,
+        key=key_id,
+        manual_chain=fields.texts("manual_chain"),
+        usage=tuple(usage for usage in _read_usage(fields, certificate) if not (revoked and usage == ISSUING)),
+        leaf_not_after_behavior=fields.choice("not_after_behavior", _LEAF_BEHAVIORS),
+        revocation_signature_algorithm=_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
+        addresses=read_urls(fields.object("aia_uris")) if fields.has("aia_uris") else None,
+        revoked=revoked,
+    )
+    put_issuer(item.tx, issuer_id, issuer)
+    item.report_write_time(fields.time("last_modified"))
+    old_chains[issuer_id] = {block.der for block in parse_pem_blocks("\n".join(fields.texts("ca_chain")))}
+
+
+def _read_usage(fields: JSONFields, certificate: ParsedCertificate) -> list[str]:
+    bits = fields.integer("usage")
+    usage = {name for name, bit in _USAGE_BITS.items() if bits & bit}
+    if not fields.integer("version") and CRL_SIGNING in usage:  # Vault 1.11 had one usage for CRLs and OCSP
+        usage.add(_OCSP_SIGNING)
+        if not has_crl_sign(certificate):
+            usage.remove(CRL_SIGNING)
+    return [*sorted(usage), "read-only"]
+
+
+def _convert_bundle(item: Item, fields: JSONFields) -> None:
+    """Import a legacy bundle. It has only a key while the CSR of an intermediate CA is being signed."""
+    fields.ignore("private_key_type", "serial_number")
+    if private_text := fields.text("private_key"):
+        add_key(item.tx, _parse_key(private_text))
+    for text in filter(None, (fields.text("certificate"), *fields.texts("ca_chain"), fields.text("issuing_ca"))):
+        add_issuer(item.tx, _parse_certificate(text))
+
+
+def _complete_chains(mount: SourceMount, old_chains: dict[str, set[bytes]]) -> None:
+    """Compute the chains, remove omitted issuers from the manual ones, and report those that differ."""
+    with mount.view.transaction() as tx:
+        update_chains(tx, {})
+    names = load_directory(mount.view, ISSUER_DIRECTORY).names
+    issuers: dict[str, LoadedIssuer] = {issuer_id: load_issuer(mount.view, issuer_id) for issuer_id in names}
+    for issuer_id, issuer in issuers.items():
+        manual_chain = tuple(other for other in issuer.stored.manual_chain if other in names)
+        stored = msgspec.structs.replace(issuer.stored, manual_chain=manual_chain)
+        with mount.view.transaction() as tx:
+            put_issuer(tx, issuer_id, stored)
+        if old_chains.get(issuer_id, set()) - {issuers[other].stored.certificate for other in stored.effective_chain}:
+            reason = "its ca_chain is shorter, because it follows one path to a root; set manual_chain to add others"
+            mount.report_change(f"issuer/{issuer_id}", reason)

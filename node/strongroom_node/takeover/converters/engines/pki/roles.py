@@ -1,0 +1,74 @@
+"""The roles of a PKI mount."""
+
+from ipaddress import ip_address, ip_network
+
+from strongroom_node.engines.pki.engine import ROLES
+from strongroom_node.engines.pki.paths.roles import validate_role
+from strongroom_node.engines.pki.records import Role
+from strongroom_node.sdk.names.validation import is_name
+from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.structs import read_struct
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+
+
+def convert_roles(mount: SourceMount) -> None:
+    """Convert the roles, and omit OpenBao's CEL roles."""
+    for record in mount.scan("role/"):
+        with mount.item(f"roles/{record.name}", "roles") as item:
+            role = _read_role(item.read_json(record))
+            if not is_name(record.name):
+                raise Omitted("its name is not valid here")
+            with omit_on_error("its key size, times, OIDs or lists are not valid here"):
+                ROLES.put(item.tx, record.name, None, validate_role(role))
+    for record in mount.scan("cel/role/"):
+        mount.omit(f"cel/roles/{record.name}", "CEL roles are not supported", record)
+
+
+def _read_role(fields: JSONFields) -> Role:
+    fields.ignore("no_store_metadata")  # no metadata is stored here
+    domains = _read_list(fields, "allowed_domains")
+    if (base_domain := fields.text("allowed_base_domain")) and base_domain not in domains:
+        domains += (base_domain,)
+    return read_struct(
+        fields,
+        Role,
+        allow_backdating=fields.text("not_before_bound") == "permit",  # only OpenBao accepts `not_before`
+        allow_bare_domains=bool(fields.raw("allow_bare_domains", "allow_base_domain")),
+        allow_wildcard_certificates=_is_true_or_absent(fields, "allow_wildcard_certificates"),
+        allowed_domains=domains,
+        allowed_ip_sans_cidr=tuple(map(_read_network, fields.objects("allowed_ip_sans_cidr"))),
+        ext_key_usage=fields.texts("extended_key_usage_list"),
+        generate_lease=_is_true_or_absent(fields, "generate_lease"),
+        issuer_ref=fields.text("issuer"),
+        key_bits=fields.integer("key_bits"),
+        key_usage=_read_list(fields, "key_usage"),
+        max_ttl=int(fields.seconds("max_ttl_duration", "max_ttl", "lease_max")),
+        not_after_bound=fields.text("not_after_bound") or "permit",
+        not_before_bound=fields.text("not_before_bound") or "permit",
+        not_before_duration=int(fields.seconds("not_before_duration")),
+        organization=_read_list(fields, "organization"),
+        ou=_read_list(fields, "ou"),
+        serial_number_source=fields.text("serial_number_source") or "json-csr",
+        signature_bits=fields.integer("signature_bits"),
+        ttl=int(fields.seconds("ttl_duration", "ttl", "lease")),
+        unused_key_bits=0,
+    )
+
+
+def _is_true_or_absent(fields: JSONFields, name: str) -> bool:
+    """Read a switch for something that all roles did before the switch existed."""
+    return fields.boolean(name) or not fields.has(name)
+
+
+def _read_list(fields: JSONFields, name: str) -> tuple[str, ...]:
+    """Read a list. As in Vault, its legacy form, a comma-separated string, takes precedence."""
+    values, legacy = fields.texts(f"{name}_list"), fields.text(name)
+    return tuple(legacy.split(",")) if legacy else values
+
+
+def _read_network(fields: JSONFields) -> str:
+    """Read a `net.IPNet`. Go prints an IPv4-mapped address as IPv4, and then only the mask's last bits count."""
+    address, mask = ip_address(fields.text("IP")), int.from_bytes(fields.data("Mask"))
+    length = (mask % (1 << address.max_prefixlen)).bit_count()
+    return str(ip_network((address, length), strict=False))

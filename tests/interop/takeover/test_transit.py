@@ -1,0 +1,143 @@
+"""Transit keys survive a takeover: every old ciphertext, signature and HMAC still works."""
+
+import os
+from base64 import b64encode
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, keywrap, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, padding
+from support.takeover.estates import estate
+from support.takeover.reads import assert_identical_reads, record_reads
+
+pytestmark = pytest.mark.interop
+
+MESSAGE = b64encode(b"message").decode()
+CONTEXT = b64encode(b"context").decode()
+CIPHERS = ("aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "rsa-2048")
+SIGNERS = ("ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "ed25519", "rsa-2048")
+
+
+def wrap_key(api, secret):
+    public = serialization.load_pem_public_key(api.get("transit/wrapping_key")["public_key"].encode())
+    ephemeral = os.urandom(32)
+    oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
+    return b64encode(public.encrypt(ephemeral, oaep) + keywrap.aes_key_wrap_with_padding(ephemeral, secret)).decode()
+
+
+def use_key(api, name):
+    """Return the requests that check the outputs of a key's latest version, each with the expected fields."""
+    key = api.get(f"transit/keys/{name}")
+    context = {"context": CONTEXT} if key["derived"] else {}
+    hmac = api.post(f"transit/hmac/{name}", input=MESSAGE)["data"]["hmac"]
+    checks = [(f"transit/verify/{name}", {"input": MESSAGE, "hmac": hmac}, {"valid": True})]
+    if key["supports_encryption"]:
+        ciphertext = api.post(f"transit/encrypt/{name}", plaintext=MESSAGE, **context)["data"]["ciphertext"]
+        checks.append((f"transit/decrypt/{name}", {"ciphertext": ciphertext, **context}, {"plaintext": MESSAGE}))
+        if key.get("convergent_encryption"):
+            body = {"plaintext": MESSAGE, "key_version": key["latest_version"], **context}
+            checks.append((f"transit/encrypt/{name}", body, {"ciphertext": ciphertext}))
+    if key["supports_signing"]:
+        signature = api.post(f"transit/sign/{name}", input=MESSAGE, **context)["data"]["signature"]
+        checks.append(
+            (f"transit/verify/{name}", {"input": MESSAGE, "signature": signature, **context}, {"valid": True})
+        )
+    return checks
+
+
+def run_checks(api, checks):
+    for path, body, expected in checks:
+        assert expected.items() <= api.post(path, **body)["data"].items(), path
+
+
+def set_certificate(source, name):
+    public = serialization.load_pem_public_key(source.get(f"transit/keys/{name}")["keys"]["2"]["public_key"].encode())
+    subject, now = x509.Name.from_rfc4514_string("CN=signer"), datetime.now(UTC)
+    builder = x509.CertificateBuilder(subject, subject, public, 1, now, now + timedelta(1))
+    certificate = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    pem = certificate.public_bytes(serialization.Encoding.PEM).decode()
+    source.post(f"transit/keys/{name}/set-certificate", certificate_chain=pem)
+
+
+@estate
+def keys(source):
+    source.post("sys/mounts/transit", type="transit")
+    settings = {name: {"type": name} for name in (*CIPHERS, *SIGNERS)} | {
+        "hmac": {"type": "hmac", "key_size": 48},
+        "derived": {"derived": True, "auto_rotate_period": "48h"},
+        "derived-signer": {"type": "ed25519", "derived": True},
+        "convergent": {"derived": True, "convergent_encryption": True},
+        "Backed.Up": {"exportable": True, "allow_plaintext_backup": True},
+    }
+    if source.product == "openbao":
+        settings["xchacha"] = {"type": "xchacha20-poly1305"}
+    checks = []
+    for name, fields in settings.items():
+        source.post(f"transit/keys/{name}", **fields)
+        checks += use_key(source, name)
+        source.post(f"transit/keys/{name}/rotate")
+        checks += use_key(source, name)
+    set_certificate(source, "ecdsa-p256")
+    source.post("transit/restore/restored", backup=source.get("transit/backup/Backed.Up")["backup"])
+    private = ec.generate_private_key(ec.SECP256R1())
+    pkcs8 = private.private_bytes(
+        serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    imports = {
+        "imported": (os.urandom(32), {"allow_rotation": True}),
+        "imported-derived": (os.urandom(32), {"derived": True}),
+        "imported-hmac": (os.urandom(40), {"type": "hmac"}),
+        "imported-signer": (pkcs8, {"type": "ecdsa-p256"}),
+    }
+    for name, (secret, fields) in imports.items():
+        source.post(f"transit/keys/{name}/import", ciphertext=wrap_key(source, secret), **fields)
+        checks += use_key(source, name)
+    public = private.public_key().public_bytes(
+        serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
+    )
+    source.post("transit/keys/public/import", type="ecdsa-p256", public_key=public.decode())
+    checks += [("transit/verify/public", *checks[-1][1:]), *use_key(source, "restored")]
+    by_version = {}
+    source.post("transit/keys/archived")
+    for number in range(1, 6):
+        by_version[number] = use_key(source, "archived")
+        source.post("transit/keys/archived/rotate")
+    source.post(
+        "transit/keys/archived/config", min_decryption_version=4, min_encryption_version=5, deletion_allowed=True
+    )
+    source.post("transit/keys/archived/trim", min_available_version=2)
+    source.post("transit/config/keys", disable_upsert=True)
+    source.post("transit/cache-config", size=50)
+    paths = [f"keys/{name}" for name in source.list("transit/keys")["keys"]]
+    paths += ["config/keys", "cache-config", "wrapping_key", "export/encryption-key/Backed.Up"]
+    reads = record_reads(source, "transit", paths)
+    return {"checks": checks, "by_version": by_version, "reads": reads, "wrapped": wrap_key(source, os.urandom(32))}
+
+
+def test_reads_return_what_they_did_before(server, keys):
+    assert_identical_reads(server, {path: data for path, data in keys["reads"].items() if "archived" not in path})
+    assert server.list_omitted("transit/") == {}
+
+
+def test_old_ciphertexts_signatures_and_hmacs_work(server, keys):
+    run_checks(server, keys["checks"])
+
+
+def test_archived_version_works_only_after_the_minimum_is_lowered(server, keys):
+    assert_identical_reads(server, {"transit/keys/archived": keys["reads"]["transit/keys/archived"]})
+    path, body, _ = keys["by_version"][3][1]
+    assert server.status("POST", path, **body) == 400
+    assert server.status("POST", "transit/keys/archived/config", min_decryption_version=1) == 400
+    server.post("transit/keys/archived/config", min_decryption_version=2)
+    for number in range(2, 6):
+        run_checks(server, keys["by_version"][number])
+
+
+def test_key_that_was_wrapped_for_the_old_server_can_be_imported(server, keys):
+    server.post("transit/keys/late/import", ciphertext=keys["wrapped"])
+    run_checks(server, use_key(server, "late"))
+
+
+def test_report_names_convergent_keys(server, keys):
+    assert server.is_reference or list(server.list_omitted("transit/", "changed")) == ["transit/keys/convergent"]

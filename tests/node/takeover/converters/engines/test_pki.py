@@ -1,0 +1,174 @@
+"""The conversion of PKI mounts, from records."""
+
+import json
+from base64 import b64encode
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from joserfc.jwk import ECKey
+from support.harness.node import START
+from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
+
+from strongroom_node.engines.pki import crl_publisher
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.takeover.converters.engines.pki import crls
+
+pytestmark = pytest.mark.integration
+
+NOW = datetime.fromtimestamp(int(START), UTC)
+REVOKED_AT = int(START) - 100
+
+
+class CA:
+    def __init__(self, name, parent=None, serial=1):
+        self.name, self.key = x509.Name.from_rfc4514_string(f"CN={name}"), ec.generate_private_key(ec.SECP256R1())
+        self.certificate = (parent or self).sign(serial, self)
+        self.pem = self.certificate.public_bytes(Encoding.PEM).decode()
+        self.key_pem = self.key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption()).decode()
+
+    def sign(self, serial, ca=None):
+        subject, key = (ca.name, ca.key) if ca else (x509.Name([]), self.key)
+        builder = x509.CertificateBuilder(self.name, subject, key.public_key(), serial, NOW, NOW + timedelta(serial))
+        if ca:
+            return builder.add_extension(x509.BasicConstraints(True, None), True).sign(self.key, SHA256())
+        names = x509.SubjectAlternativeName([x509.DNSName("www.example.com")])
+        return builder.add_extension(names, True).sign(self.key, SHA256())
+
+    def sign_crl(self, serials, number=0):
+        entries = [x509.RevokedCertificateBuilder(serial, NOW).build() for serial in serials]
+        builder = x509.CertificateRevocationListBuilder(self.name, NOW, NOW + timedelta(3), [], entries)
+        builder = builder.add_extension(x509.CRLNumber(number), False) if number else builder
+        return builder.sign(self.key, SHA256()).public_bytes(Encoding.DER)
+
+    def put(self, mount, name, **fields):
+        mount.put(f"config/key/key-{name}", {"private_key": self.key_pem})
+        issuer = {"certificate": self.pem, "key_id": f"key-{name}", "usage": 14, "version": 1}
+        mount.put(f"config/issuer/{name}", issuer | fields)
+
+    def revoke(self, mount, serial, **fields):
+        der = b64encode(self.sign(serial).public_bytes(Encoding.DER)).decode()
+        mount.put(f"revoked/{serial:02x}", {"certificate_bytes": der, "revocation_time": REVOKED_AT, **fields})
+
+
+def mount_pki(storage, root, path="pki/"):
+    mount = storage.mount(path, "pki")
+    mount.put("config/legacyMigrationBundleLog", {})
+    mount.put("config/issuers", {"default": "root"})
+    root.put(mount, "root")
+    return mount
+
+
+async def read_crl(node, path="pki/crl"):
+    """Return a CRL's number and its sorted serial numbers."""
+    crl = x509.load_der_x509_crl((await node.request("read", path)).raw.body)
+    number = crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+    return number, sorted(entry.serial_number for entry in crl)
+
+
+async def test_mount_from_before_issuers_existed_keeps_its_ca_roles_and_crl(tmp_path):
+    storage, root = SourceStorage(), CA("root")
+    ca = CA("issuing", root, 50)
+    mount = storage.mount("pki/", "pki")
+    mount.put("config/ca_bundle", {"certificate": ca.pem, "private_key": ca.key_pem, "ca_chain": [root.pem]})
+    mount.put("config/crl", {"expiry": "24h"})
+    mount.put("crl", old_crl := ca.sign_crl([2]))
+    mount.put("certs/03", ca.sign(3).public_bytes(Encoding.DER))
+    ca.revoke(mount, 2)
+    legacy = {
+        "lease": "1h",
+        "max_ttl": "2h",
+        "allowed_domains": "a.ch,b.ch",
+        "allowed_base_domain": "c.ch",
+        "ou": "x,y",
+    }
+    mount.put("role/old", legacy | {"allow_base_domain": True, "key_usage": "KeyAgreement", "key_type": "ec"})
+    async with taken_over(storage, tmp_path) as node:
+        assert (await node.request("read", "pki/crl")).raw.body == old_crl
+        role = (await node.request("read", "pki/roles/old")).data
+        issued = (await node.request("update", "pki/issue/old", common_name="c.ch")).data
+        assert issued["ca_chain"] == [ca.pem.strip(), root.pem.strip()]
+        await node.request("update", "pki/revoke", serial_number="03")
+        assert await read_crl(node) == (1, [2, 3])
+        assert (await node.request("read", "pki/cert/02")).data["revocation_time"] == REVOKED_AT
+    expected = {"ttl": 3600, "max_ttl": 7200, "allowed_domains": ("a.ch", "b.ch", "c.ch"), "ou": ("x", "y")}
+    expected |= {"key_usage": ("KeyAgreement",), "generate_lease": True, "allow_wildcard_certificates": True}
+    assert (expected | {"allow_ip_sans": False, "allow_backdating": False}).items() <= role.items()
+    assert list_reasons(node.report) == {}
+
+
+async def test_crl_never_loses_an_entry_or_reuses_a_number(tmp_path, monkeypatch):
+    monkeypatch.setattr(crl_publisher, "PENDING_ENTRIES_MAX", 4)
+    monkeypatch.setattr(crls, "DER_BYTES_MAX", 600)
+    storage, root = SourceStorage(), CA("root")
+    for path, count, number in (("served/", 10, 7), ("large/", 30, 7), ("stale/", 10, 5), ("missing/", 10, 0)):
+        mount = mount_pki(storage, root, path)
+        mount.put("config/crl", {"auto_rebuild": True, "enable_delta": True})
+        mount.put("crls/config", {"issuer_id_crl_map": {"root": "c", "deleted": "d"}, "crl_number_map": {"c": 8}})
+        mount.put("crls/c", root.sign_crl(range(2, count), number) if number else b"")
+        for serial in range(2, count + 1):
+            root.revoke(mount, serial, issuer_id="root")
+    async with taken_over(storage, tmp_path) as node:
+        assert await read_crl(node, "served/crl") == (7, [*range(2, 10)])
+        await node.request("read", "served/crl/rotate-delta")
+        assert await read_crl(node, "served/crl/delta") == (8, [10])
+        await node.request("read", "served/crl/rotate")
+        assert await read_crl(node, "served/crl") == (9, [*range(2, 11)])  # one rebuild, so none was incomplete
+        assert await read_crl(node, "large/crl") == (8, [*range(2, 31)])
+        assert await read_crl(node, "stale/crl") == (8, [*range(2, 11)])
+        assert await read_crl(node, "missing/crl") == (10, [*range(2, 11)])
+
+
+async def test_revocations_survive_without_a_record_or_without_their_issuer(tmp_path):
+    storage, root, deleted = SourceStorage(), CA("root"), CA("deleted", serial=60)
+    mount = mount_pki(storage, root)
+    mount.put("config/ca_bundle", {"certificate": deleted.pem, "private_key": deleted.key_pem})
+    CA("retired", root, 50).put(mount, "retired", revoked=True, revocation_time=REVOKED_AT)
+    deleted.revoke(mount, 2, issuer_id="deleted")
+    async with taken_over(storage, tmp_path) as node:
+        assert (await read_crl(node))[1] == [2, 50]
+        assert "issuing" not in (await node.request("read", "pki/issuer/retired")).data["usage"]
+        response = await node.request("update", "pki/issuers/import/bundle", pem_bundle=deleted.pem + deleted.key_pem)
+        (issuer_id,) = response.data["imported_issuers"]
+        assert (await read_crl(node, f"pki/issuer/{issuer_id}/crl/der"))[1] == [2]
+        assert (await node.request("read", "pki/cert/02")).data["revocation_time"] == REVOKED_AT
+    assert list(list_reasons(node.report, "changed")) == ["pki/certs/revoked"]
+
+
+async def test_unsupported_items_are_omitted_and_nothing_replaces_them(tmp_path):
+    storage, root = SourceStorage(), CA("root")
+    mount = mount_pki(storage, root)
+    root.put(mount, "root", disable_name_checks=True)
+    CA("child", root, 50).put(mount, "child", manual_chain=["child", "root"], ca_chain=[root.pem])
+    CA("managed", root, 51).put(mount, "managed")
+    mount.put("config/key/key-managed", {"private_key_type": "ManagedPrivateKey", "private_key": "s3cret"})
+    mount.put("role/weak", {"key_type": "rsa", "key_bits": 1024})
+    mount.put("role/restricted", {"key_type": "ec", "MaxPathLength": 1})
+    mount.put("role/any", {"key_type": "ec", "allow_any_name": True})
+    mount.put("cel/role/a", {})
+    mount.put("certs/09", b"s3cret")
+    mount.put("config/acme", {"enabled": True, "eab_policy_name": "sometimes"})
+    jwk = b64encode(json.dumps(ECKey.generate_key("P-256").as_dict(private=False)).encode()).decode()
+    mount.put("acme/accounts/a-1", {"jwk": jwk, "status": "revoked", "acme-directory": "acme/", "eab": {"a": 1}})
+    mount.put("acme/accounts/a-2", {"jwk": jwk, "status": "suspended"})
+    async with taken_over(storage, tmp_path) as node:
+        for prefix, message in (("", "no default issuer"), ("issuer/managed/", "unable to fetch corresponding key")):
+            with pytest.raises(BadRequest, match=message):
+                await node.request("update", f"pki/{prefix}issue/any", common_name="a.ch")
+        assert (await node.request("read", "pki/issuer/child")).data["manual_chain"] == ("child",)
+        account = (await node.request("read", "pki/acme/mgmt/account/keyid/a-1")).data
+        assert (account["status"], account["eab"]["eab_id"]) == ("revoked", "unknown")
+    omitted = "acme/mgmt/account/keyid/a-2 cel/roles/a cert/09 config/acme issuer/root key/key-managed roles/restricted roles/weak"
+    assert sorted(list_reasons(node.report)) == [f"pki/{path}" for path in omitted.split()]
+    assert sorted(list_reasons(node.report, "changed")) == ["pki/issuer/child", "pki/issuer/managed"]
+    assert "s3cret" not in str(node.report)
+
+
+def test_mount_is_omitted_if_it_would_lose_a_revocation_or_its_urls(tmp_path):
+    storage, root = SourceStorage(), CA("root")
+    mount_pki(storage, root, "revocation/").put("revoked/02", {"certificate_bytes": "AAAA"})
+    mount_pki(storage, root, "urls/").put("urls", {"ocsp_servers": ["http://ü.example.com"]})
+    assert list(list_reasons(plan(storage, tmp_path))) == ["revocation/", "urls/"]
