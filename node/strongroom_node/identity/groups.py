@@ -214,8 +214,7 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
             raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
         if len(above.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would be in more than {GROUPS_MAX} groups, which is the limit')
-        tx.put(f"{keys.GROUP_CHILD}{group_id}/{child}", keys.PRESENT)
-        tx.put(f"{keys.GROUP_PARENT}{child}/{group_id}", keys.PRESENT)
+        link_child(tx, group_id, child)
     for child in sorted(current - desired):
         _unlink_child(tx, group_id, child)
 
@@ -251,6 +250,12 @@ def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: I
         remove_member(tx, group_id, entity_id)
     for group_id in joined:
         add_member(tx, group_id, entity_id)
+
+
+def link_child(tx: Transaction, parent: str, child: str) -> None:
+    """Make a group a member of another, without the checks of `set_children`."""
+    tx.put(f"{keys.GROUP_CHILD}{parent}/{child}", keys.PRESENT)
+    tx.put(f"{keys.GROUP_PARENT}{child}/{parent}", keys.PRESENT)
 
 
 def _unlink_child(tx: Transaction, parent: str, child: str) -> None:

@@ -38,6 +38,7 @@ PRESENT: Final = b"1"
 
 _NAME_BYTES_MAX: Final = 200
 _UUID_CHARACTERS: Final = 36
+_SUFFIX_CHARACTERS_MAX: Final = 32
 
 
 def encode_name(name: str) -> str:
@@ -67,17 +68,31 @@ def _lowercase_character(character: str) -> str:
     return lower if lower.upper() == character else character
 
 
-def is_id(text: str) -> bool:
-    """Return whether the string has the form of an ID. Other strings must not be used as IDs in a storage key."""
+def is_uuid(text: str) -> bool:
+    """Return whether the string has the form of the IDs that this server generates."""
     return len(text) == _UUID_CHARACTERS and text.isascii() and text.replace("-", "").isalnum()
 
 
+def is_id(text: str) -> bool:
+    """Return whether the string has the form of an ID. Other strings must not be used as IDs in a storage key.
+
+    An ID that was taken over from OpenBao ends in a dot and the ID of its namespace.
+    """
+    uuid, dot, suffix = text.partition(".")
+    return is_uuid(uuid) and (
+        not dot or (len(suffix) <= _SUFFIX_CHARACTERS_MAX and suffix.isascii() and suffix.isalnum())
+    )
+
+
 def pack_pair(first: str, second: str) -> bytes:
-    """Pack an ID and a second string into one value."""
-    return (first + second).encode()
+    """Pack an ID and a second string into one value. An ID with a suffix has no fixed length, so it is delimited."""
+    return (first + second if len(first) == _UUID_CHARACTERS else f"/{first}/{second}").encode()
 
 
 def unpack_pair(value: bytes) -> tuple[str, str]:
     """Split a value built by `pack_pair` into its two parts."""
     text = value.decode()
+    if text.startswith("/"):
+        first, _, second = text[1:].partition("/")
+        return first, second
     return text[:_UUID_CHARACTERS], text[_UUID_CHARACTERS:]

@@ -35,7 +35,7 @@ def _parse_aliases(value: Any) -> list[ImportedAlias]:
 
 
 def _require_id(text: str) -> str:
-    if not keys.is_id(text):
+    if not keys.is_uuid(text):
         raise BadRequest("an ID must be a UUID")
     return text
 

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 ENGINES: Final[dict[str, str]] = {
     "database": "engines.external.database",
+    "identity": "identity.oidc",
     "kv": "engines.kv",
     "pki": "engines.pki",
     "ssh": "engines.ssh",
@@ -21,6 +22,11 @@ AUTH_METHODS: Final[dict[str, str]] = {
 STEPS: Final = (
     "core.mounts:convert_mount_tables",
     "core.policies:convert_policies",
+    "identity.mfa:convert_mfa",
+    "identity.entities:convert_entities",
+    "identity.groups:convert_groups",
+    "identity.groups:convert_memberships",
+    "identity.mfa:discard_unused_seeds",
     "core.mounts:convert_mounts",
     "tokens.step:convert_tokens",
     "core.unconverted:omit_unconverted_tables",

@@ -56,12 +56,23 @@ _READING: Final = _Registry()
 def generate_key_pair(algorithm: str) -> SigningKey:
     """Generate a key pair. RSA takes 50 ms or more."""
     private: Any = _GENERATORS[algorithm]()  # its type matches the key class chosen below
-    packed = private.private_bytes(
-        serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
     named: KeyParameters = {"kid": random_uuid(), "alg": algorithm, "use": "sig"}
     public = _CLASSES[algorithm[:2]].import_key(private.public_key(), named).as_dict(private=False)
-    return SigningKey(private=packed, public={name: str(value) for name, value in public.items()})
+    return SigningKey(private=_encode_private_key(private), public={name: str(value) for name, value in public.items()})
+
+
+def import_key(jwk: dict[str, str]) -> SigningKey:
+    """Import a key pair or a public key from a JWK that has `kid` and `alg`. Raises ValueError or JoseError."""
+    key = _CLASSES[jwk["alg"][:2]].import_key(dict(jwk))
+    public = {name: str(value) for name, value in key.as_dict(private=False).items()}
+    return SigningKey(private=_encode_private_key(key.private_key) if key.private_key else b"", public=public)
+
+
+def _encode_private_key(key: Any) -> bytes:
+    encoded: bytes = key.private_bytes(
+        serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return encoded
 
 
 def load_private_key(key: SigningKey) -> Key:

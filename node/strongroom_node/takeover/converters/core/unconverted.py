@@ -9,14 +9,12 @@ from strongroom_node.takeover.formats.compression import decompress
 
 _TABLES: Final = (
     ("sys/locked-users", "lockouts are not carried", "core/login/"),
-    ("sys/mfa/", "login MFA is not carried", "sys/login-mfa/", "sys/mfa/"),
     ("sys/policies/password/", "password policies are not carried", "sys/password_policy/"),
     ("sys/quotas/", "quotas are not carried", "sys/quotas/"),
     ("sys/config/", "CORS and header settings are not carried", "sys/config/", "sys/audited-headers-config/"),
     ("sys/health", "the cluster gets a new ID, and the configured or a new name", "core/cluster/local/info"),
 )
 _MOUNTS: Final = {
-    "identity/": "entities, groups and OIDC settings are not carried",
 }
 
 

@@ -1,0 +1,99 @@
+"""The buckets in which Vault packs entities, groups and local aliases, and the fields that these have in common."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from strongroom_node.engines.identity.engine import parse_policy_changes, validate_metadata, validate_name
+from strongroom_node.identity import keys
+from strongroom_node.identity.records import Alias, Entity, Group
+from strongroom_node.sdk.token_fields import sanitize_policies
+from strongroom_node.takeover.context import SourceMount, SourceNamespace
+from strongroom_node.takeover.errors import (
+    FormatInvalid,
+    TakeoverFailed,
+    describe_item_error,
+    is_item_error,
+    omit_on_error,
+)
+from strongroom_node.takeover.fields import ProtobufFields
+from strongroom_node.takeover.formats.compression import decompress
+from strongroom_node.takeover.records import Outcome, Record
+from strongroom_node.takeover.report import escape_path
+
+
+@contextmanager
+def require_readable(record: Record) -> Iterator[None]:
+    """Stop the takeover if a record cannot be converted in any form: it is not known whom it would deny access."""
+    try:
+        yield
+    except Exception as error:
+        if is_item_error(error):
+            reason = describe_item_error(error)
+            raise TakeoverFailed(f"{escape_path(record.key)} restricts access, but is damaged: {reason}") from error
+        raise
+
+
+def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufFields]:
+    """Return a bucket's messages by ID, and account for it as carried. Raises FormatInvalid."""
+    bucket = ProtobufFields(decompress(record.peek()))
+    bucket.ignore(1)
+    messages = {}
+    for entry in bucket.messages(2):
+        entry.message(2).ignore(1)  # the URL of the message's type
+        messages[entry.text(1)] = ProtobufFields(entry.message(2).data(2))
+    if any(bucket.iter_unread()):
+        raise FormatInvalid("the bucket has an unknown layout")
+    if not record.outcome:
+        mount.store.settle(record.number, Outcome.CARRIED)
+    return messages
+
+
+def find_owner(namespace: SourceNamespace, namespace_id: str) -> SourceNamespace | None:
+    """Return the namespace that a record names, which need not be where it is stored; None if it is not carried."""
+    return namespace.conversion.namespaces.get(namespace_id) if namespace_id else namespace
+
+
+def list_lineage(namespace: SourceNamespace) -> list[SourceNamespace]:
+    """Return a namespace and its ancestors, nearest first."""
+    namespaces = reversed(namespace.conversion.namespaces.values())
+    return [other for other in namespaces if namespace.path.startswith(other.path)]
+
+
+def require_id(text: str) -> str:
+    """Return an ID that is safe in a storage key. Raises FormatInvalid."""
+    if not keys.is_id(text):
+        raise FormatInvalid("an ID has an unsupported form")
+    return text
+
+
+def read_policies(names: tuple[str, ...]) -> dict[str, Any]:
+    """Return the policy fields of an entity or group. Vault ignores or rejects `root` there, in any spelling."""
+    return parse_policy_changes([name for name in names if "root" not in sanitize_policies([name])])
+
+
+def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace) -> Alias:
+    """Read an alias. It is kept even if its mount is gone, because a policy template may still use it."""
+    fields.ignore(2, 5, 11, 14)  # its owner, mount path, namespace and bucket
+    mount = namespace.mounts_by_accessor.get(fields.text(4))
+    mount_type = fields.text(3)
+    return Alias(
+        id=require_id(fields.text(1)),
+        owner=owner_id,
+        name=fields.text(7),
+        mount_accessor=fields.text(4),
+        mount_type=mount_type if mount is None else mount.entry.type,
+        metadata=fields.text_map(6) or None,
+        custom_metadata=fields.text_map(12) or None,
+        created=fields.microseconds(8),
+        updated=fields.microseconds(9),
+        local=fields.boolean(13),
+        merged_from=fields.texts(10),
+    )
+
+
+def check_limits(record: Entity | Group) -> None:
+    """Raise Omitted if the API would reject a record's name or metadata."""
+    with omit_on_error("its name or its metadata is not valid here"):
+        validate_name(record.name)
+        validate_metadata(record.metadata or {})

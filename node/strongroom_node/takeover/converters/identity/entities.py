@@ -1,0 +1,102 @@
+"""Entities with their aliases. An omitted one is stored as disabled: otherwise a login would create a new entity."""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.identity import entities, keys
+from strongroom_node.identity.records import Entity
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.identity import buckets
+from strongroom_node.takeover.converters.identity.mfa import convert_seeds
+from strongroom_node.takeover.errors import Omitted
+from strongroom_node.takeover.fields import ProtobufFields
+from strongroom_storage.transaction import Transaction
+
+_ALIAS_CONFLICT: Final = "another entity has one of its aliases, perhaps in another case"
+
+
+def convert_entities(namespace: SourceNamespace) -> None:
+    """Convert the entities. An entity's local aliases are in the bucket with the same number."""
+    mount = namespace.mounts["identity/"]
+    for record in mount.scan("packer/buckets/"):
+        local_aliases = {}
+        if local_record := mount.get(f"packer/local-aliases/buckets/{record.name}"):
+            with buckets.require_readable(local_record):
+                local_aliases = buckets.unpack_bucket(mount, local_record)
+        with buckets.require_readable(record):
+            for entity_id, fields in buckets.unpack_bucket(mount, record).items():
+                if owner := buckets.find_owner(namespace, fields.text(12)):
+                    _convert_entity(owner, fields, local_aliases.get(entity_id) or ProtobufFields(b""))
+    mount.discard("packer/local-aliases/buckets/", "casesensitivity")
+
+
+def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_aliases: ProtobufFields) -> None:
+    entity = _read_entity(namespace, fields, local_aliases)
+    convert_seeds(namespace, entity.id, fields)
+    with namespace.item(f"identity/entity/id/{entity.id}", "entities") as item:
+        item.track(fields)
+        item.track(local_aliases)
+        tx = item.tx.at(namespace.components.identity.view)
+        buckets.check_limits(entity)
+        if entities.get_by_name(tx, entity.name):
+            raise Omitted("another entity has its name, perhaps in another case")
+        if any(entities.get_by_alias(tx, alias.mount_accessor, alias.name) for alias in entity.aliases):
+            raise Omitted(_ALIAS_CONFLICT)
+        _put_entity(tx, entity)
+        item.count("entity_aliases", len(entity.aliases))
+        item.report_write_time(entity.updated / 1e6)
+        if len({alias.mount_accessor for alias in entity.aliases}) < len(entity.aliases):
+            item.report_change("it has several aliases on one auth method: delete all but one, or its logins may fail")
+    if not item.is_carried:
+        _put_disabled_entity(namespace, entity)
+
+
+def _read_entity(namespace: SourceNamespace, fields: ProtobufFields, local_aliases: ProtobufFields) -> Entity:
+    fields.ignore(9)  # its bucket
+    entity_id = buckets.require_id(fields.text(2))
+    messages = (*fields.messages(1), *local_aliases.messages(1))
+    aliases = [buckets.read_alias(message, entity_id, namespace) for message in messages]
+    return Entity(
+        id=entity_id,
+        name=fields.text(3),
+        metadata=fields.text_map(4) or None,
+        disabled=fields.boolean(11),
+        created=fields.microseconds(5),
+        updated=fields.microseconds(6),
+        merged=tuple(map(buckets.require_id, fields.texts(7))),
+        aliases=tuple({alias.id: alias for alias in aliases}.values()),
+        **buckets.read_policies(fields.texts(8)),
+    )
+
+
+def _put_entity(tx: Transaction, entity: Entity) -> None:
+    entities.put(tx, None, entity)
+    for merged_id in entity.merged:
+        tx.put(keys.ENTITY_MERGED + merged_id, entity.id.encode())
+
+
+def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
+    """Store an omitted entity. If another one has its alias, disable that too, because the login would get it."""
+    rival_ids = set()
+    aliases = {}
+    with namespace.components.identity.view.transaction() as tx:
+        for alias in entity.aliases:
+            if rival := entities.get_by_alias(tx, alias.mount_accessor, alias.name):
+                rival_ids.add(rival.id)
+            else:
+                aliases[alias.mount_accessor, keys.encode_name(alias.name)] = alias
+        _put_entity(tx, replace(entity, name=f"omitted-{entity.id}", aliases=tuple(aliases.values())))
+    disable_entity(namespace, entity.id, "it cannot be carried")
+    for rival_id in rival_ids:
+        disable_entity(namespace, rival_id, _ALIAS_CONFLICT)
+
+
+def disable_entity(namespace: SourceNamespace, entity_id: str, reason: str) -> None:
+    """Disable a stored entity that has lost a restriction, which needs the operator's consent."""
+    with namespace.components.identity.view.transaction() as tx:
+        if entity := entities.get(tx, entity_id):
+            entities.put(tx, entity, replace(entity, disabled=True))
+    path = f"identity/entity/id/{entity_id}"
+    namespace.omit(path, reason)
+    namespace.report_change(path, "the entity is disabled, so its logins and tokens fail")

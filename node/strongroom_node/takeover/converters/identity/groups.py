@@ -1,0 +1,141 @@
+"""Groups and their members. An omitted group keeps its members, and gets a policy that denies them everything."""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.identity import groups
+from strongroom_node.identity.records import Group
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.builtin import DENY_ALL_TEXT
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.identity import buckets
+from strongroom_node.takeover.converters.identity.entities import disable_entity
+from strongroom_node.takeover.errors import Omitted
+from strongroom_node.takeover.fields import ProtobufFields
+from strongroom_node.takeover.records import Record
+
+DENY_ALL_POLICY: Final = "takeover-deny-all"
+
+_MEMBERS_PER_TRANSACTION: Final = 1000
+_ALIAS_CONFLICT: Final = "another group has its alias, perhaps in another case"
+_FOREIGN_MEMBER: Final = "it is a member of a group in a namespace that is not its own or below it"
+
+
+def convert_groups(namespace: SourceNamespace) -> None:
+    """Convert the groups, without their members."""
+    for record, fields in _iter_groups(namespace):
+        with buckets.require_readable(record):
+            _convert_group(namespace, fields)
+
+
+def convert_memberships(namespace: SourceNamespace) -> None:
+    """Add the members and parents of the groups, once the entities and groups of all namespaces exist."""
+    lineage = buckets.list_lineage(namespace)
+    for record, fields in _iter_groups(namespace):
+        with buckets.require_readable(record):
+            _add_entities(lineage, fields.text(1), fields.texts(5))
+            for parent_id in fields.texts(4):
+                _add_to_parent(lineage, fields.text(1), parent_id)
+
+
+def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufFields]]:
+    """Yield the groups, except those that name another namespace: OpenBao deletes them when it unseals."""
+    mount = namespace.mounts["identity/"]
+    for record in mount.scan("packer/group/buckets/", include_settled=True):
+        with buckets.require_readable(record):
+            messages = buckets.unpack_bucket(mount, record).values()
+            own = [fields for fields in messages if buckets.find_owner(namespace, fields.text(13)) is namespace]
+        yield from ((record, fields) for fields in own)
+
+
+def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
+    group = _read_group(namespace, fields)
+    store = namespace.components.identity
+    rival = group.alias and store.get_group_by_alias(group.alias.mount_accessor, group.alias.name)
+    with namespace.item(f"identity/group/id/{group.id}", "groups") as item:
+        item.track(fields)
+        buckets.check_limits(group)
+        if group.type not in {"internal", "external"}:
+            raise Omitted("its type is not supported")
+        if store.get_group_by_name(group.name):
+            raise Omitted("another group has its name, perhaps in another case")
+        if rival:
+            raise Omitted(_ALIAS_CONFLICT)
+        groups.put(item.tx.at(store.view), None, group)
+        item.report_write_time(group.updated / 1e6)
+    if item.is_carried:
+        return
+    with store.view.transaction() as tx:
+        groups.put(tx, None, replace(group, name=f"omitted-{group.id}", alias=None if rival else group.alias))
+    _deny_members(namespace, group.id, "it cannot be carried")
+    if rival:  # a login that reports the alias joins only that group
+        _deny_members(namespace, rival.id, _ALIAS_CONFLICT)
+
+
+def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
+    fields.ignore(10)  # its bucket
+    group_id = buckets.require_id(fields.text(1))
+    fields.texts(4)  # `convert_memberships` adds the parents
+    return Group(
+        id=group_id,
+        name=fields.text(2),
+        type=fields.text(12) or "internal",
+        metadata=fields.text_map(6) or None,
+        created=fields.microseconds(7),
+        updated=fields.microseconds(8),
+        modify_index=fields.integer(9) - 1,  # `put` counts its write
+        alias=buckets.read_alias(fields.message(11), group_id, namespace) if fields.has(11) else None,
+        members_given=bool(fields.texts(5)),
+        **buckets.read_policies(fields.texts(3)) if fields.has(3) else {},
+    )
+
+
+def _deny_members(namespace: SourceNamespace, group_id: str, reason: str) -> None:
+    """Deny everything to the members of a stored group that has lost a restriction. This needs consent."""
+    components = namespace.components
+    with components.identity.view.transaction() as tx:
+        if group := groups.get(tx, group_id):
+            components.policies.put_in(tx, DENY_ALL_POLICY, DENY_ALL_TEXT)
+            groups.put(tx, group, replace(group, **buckets.read_policies((*(group.policies or ()), DENY_ALL_POLICY))))
+    path = f"identity/group/id/{group_id}"
+    namespace.omit(path, reason)
+    namespace.report_change(path, f"its members are denied everything until you remove its policy {DENY_ALL_POLICY}")
+
+
+def _add_entities(lineage: list[SourceNamespace], group_id: str, entity_ids: tuple[str, ...]) -> None:
+    """Add the members. Vault leaves the IDs of some deleted entities in a group, and ignores them."""
+    member_ids = []
+    for entity_id in entity_ids:
+        owner = _find_namespace(lineage, IdentityStore.get_entity_exact, entity_id)
+        if owner in lineage:
+            member_ids.append(entity_id)
+        elif owner:
+            disable_entity(owner, entity_id, _FOREIGN_MEMBER)
+    for start in range(0, len(member_ids), _MEMBERS_PER_TRANSACTION):
+        with lineage[0].components.identity.view.transaction() as tx:
+            for entity_id in member_ids[start : start + _MEMBERS_PER_TRANSACTION]:
+                groups.add_member(tx, group_id, entity_id)
+
+
+def _add_to_parent(lineage: list[SourceNamespace], group_id: str, parent_id: str) -> None:
+    owner = _find_namespace(lineage, IdentityStore.get_group, parent_id)
+    if owner is None:
+        return
+    if not owner.path.startswith(lineage[0].path):
+        _deny_members(lineage[0], group_id, _FOREIGN_MEMBER)
+        return
+    with owner.components.identity.view.transaction() as tx:
+        groups.link_child(tx, parent_id, group_id)
+
+
+def _find_namespace(
+    lineage: list[SourceNamespace], get: Callable[[IdentityStore, str], object], record_id: str
+) -> SourceNamespace | None:
+    """Return the namespace that has an entity or group, trying the likely ones first."""
+    for candidates in (lineage, lineage[0].conversion.namespaces.values()):
+        for namespace in candidates:
+            if get(namespace.components.identity, record_id):
+                return namespace
+    return None
