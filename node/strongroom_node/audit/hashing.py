@@ -17,6 +17,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 PREFIX: Final = "hmac-sha256:"
 SALT_BYTES: Final = 32
 _BLOCK_BYTES: Final = 64
+SALT_BYTES_MAX: Final = _BLOCK_BYTES
 _PLAIN: Final = frozenset({type(None), bool, int, float})
 _SCALARS: Final = _PLAIN | {str}
 _LISTS: Final = frozenset({list, tuple})
@@ -39,7 +40,7 @@ def generate_salt() -> bytes:
 
 
 class Hasher:
-    """A hasher that replaces strings with their HMAC under one salt of at most 64 bytes."""
+    """A hasher that replaces strings with their HMAC under one salt of at most `SALT_BYTES_MAX`."""
 
     __slots__ = ("_inner", "_nothing", "_outer")
 

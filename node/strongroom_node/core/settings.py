@@ -4,6 +4,7 @@ from typing import Any
 
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.codec import pack, unpack
+from strongroom_storage.transaction import Transaction
 
 
 class ClusterSettings:
@@ -34,8 +35,12 @@ class ClusterSettings:
     async def write(self, name: str, value: dict[str, Any]) -> None:
         """Replace the named map."""
         with self._view.transaction() as tx:
-            tx.put(name, pack(value))
+            self.put_in(tx, name, value)
         await tx.commit()
+
+    def put_in(self, tx: Transaction, name: str, value: dict[str, Any]) -> None:
+        """Replace the named map in the caller's transaction."""
+        tx.at(self._view).put(name, pack(value))
 
     async def set(self, name: str, key: str, value: Any) -> None:
         """Set one key of the named map, matching existing keys case-insensitively. None deletes the key."""

@@ -24,10 +24,12 @@ from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError
+from strongroom_storage.transaction import Transaction
 
 _log = structlog.get_logger("core.autopilot")
 
 UPDATE_INTERVAL_SECONDS: Final = 2.0
+_PREFIX: Final = "core/raft/"
 _PATH: Final = "autopilot"
 
 
@@ -44,7 +46,7 @@ class Autopilot:
         monotonic: Callable[[], float],
         update_seconds: float = UPDATE_INTERVAL_SECONDS,
     ) -> None:
-        self._view = barrier.view("core/raft/")
+        self._view = barrier.view(_PREFIX)
         self._log = log
         self._membership = membership
         self._roster = roster
@@ -140,6 +142,11 @@ class Autopilot:
             "version": record.version,
             "upgrade_version": record.version,
         }
+
+
+def put_autopilot_config(tx: Transaction, barrier: Barrier, config: AutopilotConfig) -> None:
+    """Store a valid configuration in the caller's transaction, for a cluster that does not run yet."""
+    tx.at(barrier.view(_PREFIX)).put(_PATH, msgpack.encode(config))
 
 
 def _decode_config(packed: bytes) -> AutopilotConfig:

@@ -157,6 +157,12 @@ class PolicyStore:
 
     async def write_password_policy(self, name: str, text: str, entropy_source: str = "") -> None:
         """Create or replace a password policy. Raises BadRequest."""
+        with self._passwords.transaction() as tx:
+            self.put_password_policy_in(tx, name, text, entropy_source)
+        await tx.commit()
+
+    def put_password_policy_in(self, tx: Transaction, name: str, text: str, entropy_source: str) -> None:
+        """Validate a password policy, and store it in the caller's transaction. Raises BadRequest."""
         if not name:
             raise BadRequest(format_multierror("missing policy name"))
         if not text:
@@ -169,9 +175,7 @@ class PolicyStore:
             parse_password_policy(text)
         except PasswordPolicyInvalid as error:
             raise BadRequest(format_multierror(str(error))) from None
-        with self._passwords.transaction() as tx:
-            tx.put(name, pack({"text": text, "entropy_source": entropy_source}))
-        await tx.commit()
+        tx.at(self._passwords).put(name, pack({"text": text, "entropy_source": entropy_source}))
 
     async def delete_password_policy(self, name: str) -> None:
         """Delete a password policy if it exists."""

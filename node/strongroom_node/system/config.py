@@ -75,14 +75,19 @@ async def read_ui_header(engine: "SystemEngine", request: Request) -> Response |
 async def write_ui_header(engine: "SystemEngine", request: Request) -> Response:
     """Set a custom UI header."""
     name, values = request.get("header"), request.get("values") or []
+    validate_ui_header(name, values)
+    await engine.components.settings.set("ui-headers", name, values)
+    return Response()
+
+
+def validate_ui_header(name: str, values: list[str]) -> None:
+    """Raise BadRequest unless an operator may set this header on UI responses."""
     if not name or not values:
         raise BadRequest("header and values must be specified")
     if name.lower().startswith("x-vault-"):
         raise BadRequest("X-Vault headers cannot be set")
     if any(not value.isprintable() for value in [name, *values]) or ":" in name:
         raise BadRequest("header and values must be printable")
-    await engine.components.settings.set("ui-headers", name, values)
-    return Response()
 
 
 async def delete_ui_header(engine: "SystemEngine", request: Request) -> None:

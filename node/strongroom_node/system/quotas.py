@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from strongroom_node.core.components import Components
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Number, StringList, Text, Unsupported
@@ -50,9 +51,9 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     if rate <= 0:
         raise BadRequest("'rate' is invalid")
     interval = request.get("interval") or 1.0
-    path = _normalize_quota_path(engine, request.get("path", ""))
+    path = normalize_quota_path(engine.components, request.get("path", ""))
     role = request.get("role", "")
-    if role and not _has_roles(engine, path):
+    if role and not has_roles(engine.components, path):
         raise BadRequest("'role' needs the path of an auth method that has roles: approle, jwt, oidc or kubernetes")
     rule = RateLimit(
         name=request.get("name"),
@@ -72,22 +73,23 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     await engine.components.quotas.put(rule)
 
 
-def _has_roles(engine: "SystemEngine", path: str) -> bool:
-    namespace_id, relative = engine.components.descendants.locate(path)
-    with engine.components.descendants.keep_open(namespace_id) as components:
+def has_roles(root: Components, path: str) -> bool:
+    """Return whether a quota on this path can be limited to a login role."""
+    namespace_id, relative = root.descendants.locate(path)
+    with root.descendants.keep_open(namespace_id) as components:
         route = components.router.find(relative) if relative else None
     return route is not None and route.type.role_of_login is not None
 
 
-def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
+def normalize_quota_path(root: Components, path: str) -> str:
     """Return a quota's canonical path; a mount's or namespace's gets a trailing slash. Raises BadRequest."""
     if not path:
         return ""
     normalized = path if path.endswith(("/", "*")) else path + "/"
-    namespace_id, rest = engine.components.descendants.locate(normalized)
+    namespace_id, rest = root.descendants.locate(normalized)
     if not rest:
         return normalized
-    with engine.components.descendants.keep_open(namespace_id) as components:
+    with root.descendants.keep_open(namespace_id) as components:
         relative = path.removeprefix(components.namespace.path)
         route = components.router.find(relative)
         if route is None:

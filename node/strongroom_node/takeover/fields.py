@@ -41,6 +41,10 @@ class JSONFields:
         """Return whether a field is present and not null, even if it is zero. This does not count as reading it."""
         return self._values.get(name) is not None
 
+    def list_names(self) -> list[str]:
+        """Return the names of an object that is a map. This does not count as reading its values."""
+        return list(self._values)
+
     def raw(self, *names: str) -> Any:
         """Return a value as it was decoded, or None if it is zero. Everything inside it counts as read."""
         self._read.update(names)

@@ -41,6 +41,10 @@ _BLOCK_BYTES: Final = 1 << 16
 _EXECUTABLE: Final = 0o111
 
 
+class PathNotAllowed(BadRequest):
+    """A file is not below one of the allowed directories."""
+
+
 @dataclass(frozen=True, slots=True)
 class AllowedDirectories:
     """The trusted, absolute directories below which audit files are allowed."""
@@ -56,12 +60,12 @@ class AllowedDirectories:
             or not requested.is_absolute()
             or ".." in requested.parts
         ):
-            raise BadRequest("file_path must be an absolute path without .. in it")
+            raise PathNotAllowed("file_path must be an absolute path without .. in it")
         for directory in self.allowed:
             if requested.is_relative_to(directory) and requested != PurePosixPath(directory):
                 return directory, requested.relative_to(directory).parts
         allowed = ", ".join(map(str, self.allowed)) or "none"
-        raise BadRequest(
+        raise PathNotAllowed(
             f'sanity check failed; unable to open "{text}" for writing: audit files must be below one of the'
             f" configured audit_file_dirs: {allowed}"
         )

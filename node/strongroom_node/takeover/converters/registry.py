@@ -22,14 +22,19 @@ AUTH_METHODS: Final[dict[str, str]] = {
 STEPS: Final = (
     "core.mounts:convert_mount_tables",
     "core.policies:convert_policies",
+    "core.policies:convert_password_policies",
+    "core.settings:convert_settings",
+    "core.audit:convert_audit_devices",
     "identity.mfa:convert_mfa",
     "identity.entities:convert_entities",
     "identity.groups:convert_groups",
     "identity.groups:convert_memberships",
     "identity.mfa:discard_unused_seeds",
     "core.mounts:convert_mounts",
+    "core.quotas:convert_quotas",
     "tokens.step:convert_tokens",
     "core.unconverted:omit_unconverted_tables",
+    "core.leftovers:omit_unsupported_tables",
     "core.leftovers:discard_node_state",
 )
 """Functions that take a `SourceNamespace`. Each runs for all namespaces, parents first, before the next one starts."""

@@ -24,12 +24,13 @@ _UNREADABLE: Final = "the record cannot be decrypted"
 
 
 class SourceKeyring:
-    """The keys of the source's barrier. `terms` has each key by its term."""
+    """The keys of the source's barrier. `terms` has each key by its term, and `rotation_config` is a JSON object."""
 
-    def __init__(self, terms: Mapping[int, bytes]) -> None:
+    def __init__(self, terms: Mapping[int, bytes], rotation_config: object = None) -> None:
         if not terms or any(len(key) not in _KEY_SIZES or not 0 <= term < 1 << 32 for term, key in terms.items()):
             raise FormatInvalid("the keyring has an invalid key")
         self.terms = terms
+        self.rotation_config = rotation_config
         self._ciphers = {term.to_bytes(_TERM_BYTES): AESGCM(key) for term, key in terms.items()}
 
     def decrypt(self, key: bytes, frame: bytes) -> bytes:
@@ -47,4 +48,5 @@ class SourceKeyring:
 def open_keyring(root_key: bytes, frame: bytes) -> SourceKeyring:
     """Decrypt and decode `core/keyring`. Raises FormatInvalid."""
     document = JSONFields.decode(SourceKeyring({1: root_key}).decrypt(KEYRING_KEY.encode(), frame))
-    return SourceKeyring({key.integer("Term"): key.data("Value") for key in document.objects("Keys")})
+    terms = {key.integer("Term"): key.data("Value") for key in document.objects("Keys")}
+    return SourceKeyring(terms, document.raw("RotationConfig"))

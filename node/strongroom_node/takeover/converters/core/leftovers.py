@@ -25,13 +25,22 @@ _NODE_STATE: Final = (
     "core/raft/",
     "core/root-key",
     "core/shamir-kek",
+    "core/sscGenCounter/",
+    "core/status/self-init",
     "core/upgrade/",
     "core/versions/",
     "pki-certificate-counts/",
+    "sys/activation-flags",
     "sys/billing/",
     "sys/counters/",
     "sys/pki-certificate-counts/",
 )
+_UNSUPPORTED: Final = (
+    ("core/plugin-catalog/", "sys/plugins/catalog/", "external plugins are not supported"),
+    ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "external plugins are not supported"),
+    ("workflows/", "sys/workflows/manage/", "workflows are not supported"),
+)
+"""The source's prefix, the API's prefix and the reason, for the tables of features that this server lacks."""
 _UNKNOWN: Final = "the record is not known"
 
 
@@ -50,6 +59,13 @@ def discard_node_state(namespace: SourceNamespace) -> None:
         for record in namespace.scan(directory):
             if f"{directory}{record.name.partition('/')[0]}/" not in mounted:
                 namespace.discard(record)
+
+
+def omit_unsupported_tables(namespace: SourceNamespace) -> None:
+    """Omit each record of a feature that this server lacks, by its API path."""
+    for prefix, path, reason in _UNSUPPORTED:
+        for record in namespace.scan(prefix):
+            namespace.omit(path + record.name, reason, record)
 
 
 def omit_unknown_records(conversion: Conversion) -> None:

@@ -1,4 +1,4 @@
-"""ACL policies."""
+"""ACL policies and password policies."""
 
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE
 from strongroom_node.policy.parse import parse_policy
@@ -38,3 +38,14 @@ def _read_text(item: Item, name: str, fields: JSONFields) -> str:
     with omit_on_error("its text cannot be parsed"):
         parse_policy(name, text)
     return text
+
+
+def convert_password_policies(namespace: SourceNamespace) -> None:
+    """Convert the password policies. Whatever names an omitted one fails to generate a password."""
+    for record in namespace.scan("sys/password_policy/"):
+        with namespace.item(f"sys/policies/password/{record.name}", "password_policies") as item:
+            fields = item.read_json(record)
+            with omit_on_error("its text cannot be parsed, or exceeds a limit"):
+                namespace.components.policies.put_password_policy_in(
+                    item.tx, record.name, fields.text("policy"), fields.text("entropy_source")
+                )

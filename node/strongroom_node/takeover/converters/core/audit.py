@@ -1,0 +1,70 @@
+"""Audit devices. They keep their salts, so that one hash finds a value in the old logs and in the new ones."""
+
+from msgspec.structs import replace
+
+from strongroom_node.audit.devices.file import PathNotAllowed
+from strongroom_node.audit.devices.registry import create_sink
+from strongroom_node.audit.hashing import SALT_BYTES_MAX
+from strongroom_node.audit.manager import create_device
+from strongroom_node.audit.options import parse_entry_format
+from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, require_free_path
+from strongroom_node.config.options import ServerOptions
+from strongroom_node.server.plan import build_audit_rules
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.formats.compression import decompress
+
+
+def convert_audit_devices(namespace: SourceNamespace) -> None:
+    """Convert the devices without opening them: the command may run on another host than the server."""
+    if not namespace.namespace.is_root:
+        return
+    for record in filter(None, map(namespace.get, ("core/audit", "core/local-audit"))):
+        with namespace.item("sys/audit") as item:
+            entries = [
+                JSONFields(entry) for entry in JSONFields.decode(decompress(item.read(record))).raw("entries") or ()
+            ]
+        for fields in entries if item.is_carried else ():
+            _convert_device(namespace, fields)
+    namespace.discard("audit/")  # the salts of disabled devices
+
+
+def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
+    table = DeviceTable(namespace.components.barrier)
+    with namespace.item(f"sys/audit/{fields.text('path')}", "audit_devices") as item:
+        item.track(fields).ignore("accessor", "backend_aware_uuid", "namespace_id", "seal_wrap")
+        device = create_device(
+            fields.text("path"),
+            fields.text("type"),
+            fields.text("description"),
+            fields.text_map("options"),
+            local=fields.boolean("local"),
+        )
+        if record := namespace.get(f"audit/{fields.text('uuid')}/salt"):  # Vault creates it on first use
+            device = replace(device, salt=item.read(record))
+        _check_device(namespace, device)
+        with omit_on_error(f"its path conflicts with another device, or there are more than {DEVICES_MAX}"):
+            require_free_path(device.path, table.all())
+        if fields.text("table") == "audit-config":
+            item.report_change("it is no longer declared in the configuration: manage it through the API")
+    if item.is_carried:
+        namespace.conversion.run(table.add(device))
+
+
+def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
+    """Raise Omitted unless the new server's configuration allows a device. Its options may hold a password."""
+    rules = build_audit_rules(namespace.conversion.config, ServerOptions())
+    if not 0 < len(device.salt) <= SALT_BYTES_MAX:
+        raise Omitted("its salt has an unsupported size")
+    if device.options.get("prefix") and not rules.allows_prefix:
+        raise Omitted("it has a prefix: set allow_audit_log_prefixing in the new configuration")
+    with omit_on_error("its format is not json, or one of its flags is not valid"):
+        parse_entry_format(device.options)
+    with omit_on_error("its type or one of its options is not supported"):
+        try:
+            create_sink(device.type, device.options, rules.folders)
+        except PathNotAllowed:
+            raise Omitted(
+                "its file_path must be absolute, and below audit_file_dirs of the new configuration"
+            ) from None

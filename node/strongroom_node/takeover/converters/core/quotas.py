@@ -1,0 +1,66 @@
+"""Rate limit quotas and their configuration."""
+
+from strongroom_node.quotas.bucket import RateLimit
+from strongroom_node.quotas.store import EXEMPT_PATHS, QuotaConfig
+from strongroom_node.system.quotas import QUOTAS_MAX, has_roles, normalize_quota_path
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+
+
+def convert_quotas(namespace: SourceNamespace) -> None:
+    """Convert the quotas, which the root namespace stores for all. Call this once the omitted mounts are removed."""
+    if not namespace.namespace.is_root:
+        return
+    quotas = namespace.components.quotas
+    if record := namespace.get("sys/quotas/config"):
+        with namespace.item("sys/quotas/config") as item:
+            config = _read_config(item.read_json(record))
+        if item.is_carried:
+            namespace.conversion.run(quotas.configure(config))
+    namespace.discard("sys/quotas/default_rate_limit_exempt_paths_toggle")
+    for record in namespace.scan("sys/quotas/rate-limit/"):
+        with namespace.item(record.key, "quotas") as item:
+            rule = _read_rule(namespace, record.name, item.read_json(record))
+            if namespace.report.items["quotas"] >= QUOTAS_MAX:
+                raise Omitted(f"there are more than {QUOTAS_MAX} quotas")
+        if item.is_carried:
+            namespace.conversion.run(quotas.put(rule))
+
+
+def _read_config(fields: JSONFields) -> QuotaConfig:
+    exempt_paths = fields.texts("rate_limit_exempt_paths")
+    absolute_paths = fields.texts("absolute_rate_limit_exempt_paths")
+    if any(path.startswith("!") for path in (*exempt_paths, *absolute_paths)):
+        raise Omitted("exceptions (!) among the exempt paths are not supported")
+    return QuotaConfig(
+        enable_rate_limit_audit_logging=fields.boolean("enable_rate_limit_audit_logging"),
+        enable_rate_limit_response_headers=fields.boolean("enable_rate_limit_response_headers"),
+        rate_limit_exempt_paths=exempt_paths if fields.has("rate_limit_exempt_paths") else EXEMPT_PATHS,
+        absolute_rate_limit_exempt_paths=absolute_paths,
+    )
+
+
+def _read_rule(namespace: SourceNamespace, name: str, fields: JSONFields) -> RateLimit:
+    fields.ignore("id", "name", "type")
+    fields.ignore_default("group_by", "ip")
+    namespace_path = fields.text("namespace_path")
+    prefix = "" if namespace_path == "root" else namespace_path
+    with omit_on_error("its namespace or mount is missing or omitted"):
+        path = normalize_quota_path(
+            namespace.components, prefix + fields.text("mount_path") + fields.text("path_suffix")
+        )
+    if fields.text("role") and not has_roles(namespace.components, path):
+        raise Omitted("quotas for the roles of this auth method are not supported")
+    if fields.number("rate") <= 0:
+        raise Omitted("its rate is not valid")
+    is_inheritable = fields.boolean("inheritable")
+    return RateLimit(
+        name=name,
+        rate=fields.number("rate"),
+        path=path,
+        role=fields.text("role"),
+        interval=fields.seconds("interval") or 1.0,
+        block_interval=fields.seconds("block_interval"),
+        inheritable=is_inheritable if fields.has("inheritable") else not path,
+    )

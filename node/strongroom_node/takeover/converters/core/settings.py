@@ -1,0 +1,104 @@
+"""The cluster's settings: its name and ID, CORS, headers, key rotation and autopilot."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from strongroom_cluster.autopilot import AutopilotConfig
+from strongroom_node.ha.autopilot import put_autopilot_config
+from strongroom_node.system.config import CORS_HEADERS, validate_ui_header
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.records import Outcome
+from strongroom_storage.barrier.keyring import OPERATIONS_MAX_DEFAULT, RotationConfig
+
+
+def convert_settings(namespace: SourceNamespace) -> None:
+    """Convert the settings, which only the root namespace has."""
+    if not namespace.namespace.is_root:
+        return
+    for key, path, name, read in _SETTINGS:
+        if record := namespace.get(key):
+            with namespace.item(path) as item:
+                namespace.components.settings.put_in(item.tx, name, read(item.read_json(record)))
+    if record := namespace.get("sys/uiconfig_plaintext"):  # a copy outside the keyring, for a sealed server
+        namespace.store.settle(record.number, Outcome.OBSOLETE)
+    if namespace.get("sys/counters/activity/config"):
+        namespace.report_change("sys/internal/counters/config", "client counting and its settings do not exist here")
+    _convert_rotation(namespace)
+    _convert_autopilot(namespace)
+
+
+def _read_cluster(fields: JSONFields) -> dict[str, Any]:
+    cluster = {"name": fields.text("name"), "id": fields.text("id")}
+    if not all(cluster.values()):
+        raise Obsolete  # the first unseal generates both
+    return cluster
+
+
+def _read_cors(fields: JSONFields) -> dict[str, Any]:
+    settings = {
+        "enabled": True,
+        "allowed_origins": list(fields.texts("allowed_origins")),
+        "allowed_headers": list(dict.fromkeys((*fields.texts("allowed_headers"), *CORS_HEADERS))),
+        "allow_credentials": fields.boolean("allow_credentials"),
+    }
+    return settings if fields.integer("enabled") else {}
+
+
+def _read_audited_headers(fields: JSONFields) -> dict[str, Any]:
+    return {name.lower(): {"hmac": fields.object(name).boolean("hmac")} for name in fields.list_names()}
+
+
+def _read_ui_headers(fields: JSONFields) -> dict[str, Any]:
+    stored = fields.object("headers")
+    headers = {name: list(stored.texts(name)) for name in stored.list_names()}
+    with omit_on_error("a header is not valid here"):
+        for name, values in headers.items():
+            validate_ui_header(name, values)
+    return headers
+
+
+_SETTINGS: Final[tuple[tuple[str, str, str, Callable[[JSONFields], dict[str, Any]]], ...]] = (
+    ("core/cluster/local/info", "sys/health", "cluster", _read_cluster),
+    ("sys/config/cors", "sys/config/cors", "cors", _read_cors),
+    ("sys/audited-headers-config/audited-headers", "sys/config/auditing", "audited-headers", _read_audited_headers),
+    ("sys/uiconfig", "sys/config/ui/headers", "ui-headers", _read_ui_headers),
+)
+"""The source's key, the API's path, the name in `ClusterSettings`, and the reader of each setting."""
+
+
+def _convert_rotation(namespace: SourceNamespace) -> None:
+    with namespace.item("sys/rotate/config") as item:
+        fields = item.track(JSONFields(namespace.store.keyring.rotation_config))
+        with omit_on_error("its limits are not valid here"):
+            config = RotationConfig(
+                operations_max=min(fields.integer("MaxOperations") or OPERATIONS_MAX_DEFAULT, OPERATIONS_MAX_DEFAULT),
+                interval_seconds=int(fields.seconds("Interval")),
+                is_enabled=not fields.boolean("Disabled"),
+            ).validate()
+    if item.is_carried:
+        namespace.conversion.run(namespace.components.barrier.keyring.set_rotation(config))
+
+
+def _convert_autopilot(namespace: SourceNamespace) -> None:
+    record = namespace.get("core/raft/autopilot/configuration")
+    storage = namespace.conversion.config.storage
+    if record is None or storage is None or storage.type != "raft":
+        return
+    with namespace.item("sys/storage/raft/autopilot/configuration") as item:
+        fields = item.read_json(record)
+        fields.ignore("disable_upgrade_migration", "redundancy_zone_tag", "upgrade_version_tag")  # Enterprise only
+        defaults = AutopilotConfig()
+        is_cleanup_set = fields.integer("cleanup_dead_servers_value") == 1  # 0 is unset, and 2 false
+        config = AutopilotConfig(  # Vault stores only what the operator has set
+            cleanup_dead_servers=fields.boolean("cleanup_dead_servers") or is_cleanup_set,
+            last_contact_seconds_max=fields.seconds("last_contact_threshold") or defaults.last_contact_seconds_max,
+            dead_server_seconds=fields.seconds("dead_server_last_contact_threshold") or defaults.dead_server_seconds,
+            stabilization_seconds=fields.seconds("server_stabilization_time") or defaults.stabilization_seconds,
+            min_quorum=fields.integer("min_quorum"),
+            trailing_entries_max=fields.integer("max_trailing_logs") or defaults.trailing_entries_max,
+        )
+        if reason := config.find_error():
+            raise Omitted(reason)
+        put_autopilot_config(item.tx, namespace.components.barrier, config)

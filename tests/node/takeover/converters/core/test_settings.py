@@ -1,0 +1,70 @@
+"""Quotas, audit devices and settings are carried with their restrictions, or omitted with a reason to act on."""
+
+import pytest
+from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
+
+from strongroom_node.quotas.store import EXEMPT_PATHS
+
+pytestmark = pytest.mark.integration
+
+
+def test_audit_device_that_the_configuration_does_not_allow_needs_consent(tmp_path):
+    storage = SourceStorage()
+    options = {
+        "allowed": {"file_path": f"{tmp_path}/logs/audit.log"},
+        "outside": {"file_path": f"{tmp_path}/logs-other/audit.log"},
+        "prefix": {"file_path": "stdout", "prefix": "vault"},
+        "xml": {"file_path": "stdout", "format": "jsonx"},
+        "salt": {"file_path": "stdout"},
+    }
+    entries = [{"path": f"{name}/", "uuid": name, "type": "file", "options": options[name]} for name in options]
+    entries[0]["table"] = "audit-config"
+    entries.append({"path": "http/", "type": "http", "options": {"uri": "ftp://user:hunter2@example.com"}})
+    storage.put("core/audit", {"entries": entries})
+    storage.put("core/local-audit", b"damaged")
+    storage.put("audit/salt/salt", b"s" * 65)
+    storage.put("audit/disabled/salt", b"s")
+    report = plan(storage, tmp_path, f'audit_file_dirs = ["{tmp_path}/logs"]')
+    reasons = {path.removeprefix("sys/audit"): reason for path, reason in list_reasons(report).items()}
+    assert list(reasons) == ["", "/http/", "/outside/", "/prefix/", "/salt/", "/xml/"]
+    assert "audit_file_dirs" in reasons["/outside/"]
+    assert "allow_audit_log_prefixing" in reasons["/prefix/"]
+    assert "hunter2" not in str(report)
+    assert (report["items"]["audit_devices"], list(list_reasons(report, "changed"))) == (1, ["sys/audit/allowed/"])
+    assert not (tmp_path / "logs").exists()
+
+
+async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
+    storage = SourceStorage()
+    storage.mount("auth/userpass/", "userpass")
+    storage.mount("other/", "unknown")
+    storage.namespace("team").mount("kv/", "kv")
+    quotas = {
+        "old": {"namespace_path": "root"},
+        "team": {"namespace_path": "team/", "inheritable": True},
+        "nested": {"namespace_path": "team/", "mount_path": "kv/", "path_suffix": "a"},
+        "grouped": {"group_by": "entity_then_ip"},
+        "omitted": {"mount_path": "other/"},
+        "role": {"mount_path": "auth/userpass/", "role": "a"},
+    }
+    for name, fields in quotas.items():
+        storage.put(f"sys/quotas/rate-limit/{name}", {"rate": 100} | fields)
+    storage.put("sys/quotas/config", {"rate_limit_exempt_paths": ["kv/", "!kv/a"]})
+    storage.put("sys/config/cors", {"enabled": 0, "allowed_origins": ["*"]})
+    storage.put("sys/uiconfig", {"headers": {"X-A": ["a\r\nX-B: b"]}})
+    storage.put("sys/password_policy/broken", {"policy": "length = 1"})
+    storage.put("workflows/w", {})
+    async with taken_over(storage, tmp_path) as node:
+        store = node.core.components.quotas
+        rules = {name: (rule.path, rule.inheritable) for name, rule in store.get_rules().items()}
+        assert rules == {"old": ("", True), "team": ("team/", True), "nested": ("team/kv/a", False)}
+        assert store.get_config().rate_limit_exempt_paths == EXEMPT_PATHS
+        assert (await node.request("read", "sys/config/cors")).data == {"enabled": False}
+    assert list(list_reasons(node.report)) == [
+        "other/",
+        "sys/config/ui/headers",
+        "sys/policies/password/broken",
+        "sys/quotas/config",
+        *(f"sys/quotas/rate-limit/{name}" for name in ("grouped", "omitted", "role")),
+        "sys/workflows/manage/w",
+    ]
