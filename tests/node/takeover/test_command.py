@@ -56,7 +56,7 @@ def test_storage_is_written_only_with_consent_to_each_omission(command, storage,
     code, out, _ = command("-format=json")
     paths = list(list_reasons(json.loads(out)))
     assert (code, paths) == (2, ["nomad/", "sys/audit/file/", "sys/counters/damaged", "sys/unknown"])
-    assert json.loads(out)["records"] == {"total": 9, "carried": 2, "obsolete": 3, "omitted": 4}
+    assert json.loads(out)["records"] == {"total": 9, "carried": 3, "obsolete": 3, "omitted": 3}
     (tmp_path / "consents").write_text("nomad/\nsys/counters/damaged\nsys/unknown\n")
     code, _, err = command("-yes", f"-omit-file={tmp_path}/consents", "-omit=sys/")
     assert (code, err.endswith("\n  sys/audit/file/\n"), (tmp_path / "data").exists()) == (1, True, False)
