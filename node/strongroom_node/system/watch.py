@@ -90,7 +90,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
     encode = partial(_encode_response, request.id)
     size, tenant = sum(map(len, previous)), components.namespace.tenant
-    pending = Watch(components.watchers, request.token, seconds, check, encode, size=size, tenant=tenant)
+    pending = Watch(components.watchers, entry.key, seconds, check, encode, size=size, tenant=tenant)
     return Response(stream=Stream(pending, JSON))
 
 

@@ -57,7 +57,8 @@ class Watch:
     ) -> None:
         """Reserve nothing before the first chunk is requested.
 
-        `size` is the total length of the watched paths. `tenant` is the top-level namespace's name, or "" for root.
+        `token` is the caller's salted ID, which is the same for each form of a token. `size` is the total length of the
+        watched paths. `tenant` is the top-level namespace's name, or "" for root.
         """
         self.token, self.check, self.size, self.tenant = token, check, size, tenant
         self.result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
