@@ -118,7 +118,11 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.request_round)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
-    plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
+    plugins.register(
+        declare_identity_engine(
+            identity, mounts.get_by_accessor, lambda: plugins.list_names("auth"), tokens.lookup_access_grant
+        )
+    )
     wrapping_keys = node.barrier.view("core/")
     return Components(
         namespace=namespace,

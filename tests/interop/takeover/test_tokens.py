@@ -9,6 +9,7 @@ from support.takeover.servers import retry
 pytestmark = pytest.mark.interop
 
 POLICY = 'path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }'
+REDIRECT_URI = "https://app.example/callback"
 ROLE = {
     "allowed_policies": "tokens-all",
     "disallowed_policies": "other",
@@ -122,6 +123,35 @@ def wrapped_responses(source):
         return source.call("POST", "auth/token/create", {"policies": ["tokens-all"]}, headers)["wrap_info"]["token"]
 
     return {"header": wrap(), "body": wrap(), "both": wrap(), "rewrap": wrap(), "jwt": wrap("jwt")}
+
+
+@estate
+def access_token(source):
+    source.post("sys/policies/acl/tokens-all", policy=POLICY)
+    source.post("sys/auth/tokens-oidc", type="userpass")
+    source.post("auth/tokens-oidc/users/ann", password="x", token_policies="tokens-all")
+    auth = source.post("auth/tokens-oidc/login/ann", password="x")["auth"]
+    source.post("identity/oidc/key/tokens", algorithm="ES256", allowed_client_ids="*")
+    source.post("identity/oidc/client/tokens", key="tokens", assignments="allow_all", redirect_uris=REDIRECT_URI)
+    source.post("identity/oidc/scope/tokens", template='{"user": {{identity.entity.id}}}')
+    for name in ("tokens", "tokens-other"):
+        source.post(f"identity/oidc/provider/{name}", allowed_client_ids="*", scopes_supported="tokens")
+    client = source.get("identity/oidc/client/tokens")
+    fields = {"client_id": client["client_id"], "redirect_uri": REDIRECT_URI}
+    provider = "identity/oidc/provider/tokens"
+    user = source.with_token(auth["client_token"])
+    code = user.post(f"{provider}/authorize", scope="openid tokens", response_type="code", state="a", **fields)["code"]
+    fields |= {"code": code, "grant_type": "authorization_code", "client_secret": client["client_secret"]}
+    return source.with_token("").post(f"{provider}/token", **fields)["access_token"], auth["entity_id"]
+
+
+def test_oidc_access_token_works_only_at_the_userinfo_of_its_provider(server, access_token):
+    token, entity_id = access_token
+    bearer = {"Authorization": f"Bearer {token}"}
+    claims = server.with_token("").call("GET", "identity/oidc/provider/tokens/userinfo", None, bearer)
+    assert claims == {"sub": entity_id, "user": entity_id}
+    assert server.with_token(token).status("GET", "identity/oidc/provider/tokens-other/userinfo") in {401, 403}
+    assert not is_valid(server, token)
 
 
 def test_every_kind_of_token_looks_up_as_before(server, tokens):

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection
 
 from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa
-from strongroom_node.engines.identity.engine import IdentityEngine
+from strongroom_node.engines.identity.engine import FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_work
 from strongroom_node.identity.store import IdentityStore
@@ -23,7 +23,10 @@ PATHS = (
 
 
 def declare_identity_engine(
-    store: IdentityStore, mount_of: Callable[[str], Mount | None], auth_types: Callable[[], Collection[str]]
+    store: IdentityStore,
+    mount_of: Callable[[str], Mount | None],
+    auth_types: Callable[[], Collection[str]],
+    find_vault_grant: FindVaultGrant = lambda _token: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
@@ -32,7 +35,7 @@ def declare_identity_engine(
     return EngineType(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
-        create=lambda context: IdentityEngine(context, store, mount_of, auth_types),
+        create=lambda context: IdentityEngine(context, store, mount_of, auth_types, find_vault_grant),
         paths=PATHS,
         periodic=run_periodic_work,
         built_in_mount_only=True,

@@ -21,6 +21,9 @@ METADATA_KEY_BYTES_MAX: Final = 128
 METADATA_VALUE_BYTES_MAX: Final = 512
 NAME_BYTES_MAX: Final = 1024
 
+FindVaultGrant = Callable[[str], tuple[str, str, str, tuple[str, ...]] | None]
+"""Returns the provider, client ID, entity ID and scopes of a valid access token from before a takeover, or None."""
+
 
 class IdentityName(Text):
     """The name of an entity or group. It is case-insensitive, and responses preserve its original case."""
@@ -38,12 +41,14 @@ class IdentityEngine(Engine):
         store: IdentityStore,
         mount_of: Callable[[str], Mount | None],
         auth_types: Callable[[], Collection[str]],
+        find_vault_grant: FindVaultGrant,
     ) -> None:
-        """Keep the store and the two callbacks that query mounts."""
+        """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
         self.store = store
         self.mount_of = mount_of
         self.auth_types = auth_types
+        self.find_vault_grant = find_vault_grant
 
     def require_auth_mount(self, accessor: str) -> Mount:
         """Return the auth mount with this accessor. Raise BadRequest if there is none."""

@@ -165,7 +165,8 @@ async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response 
 def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCClient]:
     """Return the grant and client of the request's access token. Raise OAuthError if the token is invalid."""
     name = request.fields["name"]
-    grant, provider = grants.find_grant(engine, ACCESS, request.token), find_provider(engine, name)
+    grant = grants.find_grant(engine, ACCESS, request.token) or _find_vault_grant(engine, request.token)
+    provider = find_provider(engine, name)
     client = None if grant is None else find_client_by_id(engine, grant.client_id)
     if (
         grant is None
@@ -176,6 +177,13 @@ def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Gra
     ):
         raise OAuthError("invalid_token", "access token is malformed, expired or from another provider", 401)
     return grant, client[1]
+
+
+def _find_vault_grant(engine: IdentityEngine, token: str) -> Grant | None:
+    if (vault_grant := engine.find_vault_grant(token)) is None:
+        return None
+    provider, client_id, entity_id, scopes = vault_grant
+    return Grant(provider=provider, client="", client_id=client_id, entity_id=entity_id, scopes=scopes)
 
 
 PATHS = (
