@@ -42,14 +42,14 @@ def _describe_client_config(client: ClientConfig) -> dict[str, Any]:
     return settings | ENTERPRISE_DEFAULTS
 
 
-def _update_client_config(before: ClientConfig | None, request: Request) -> ClientConfig:
+def update_client_config(before: ClientConfig | None, request: Request) -> ClientConfig:
     """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
     return apply_request_fields(before or ClientConfig(), request)
 
 
-def _update_identity_config(before: IdentityConfig | None, request: Request) -> IdentityConfig:
+def update_identity_config(before: IdentityConfig | None, request: Request) -> IdentityConfig:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
     unset = {name: getattr(IdentityConfig(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
     identity = apply_request_fields(before or IdentityConfig(), request, **unset)
@@ -62,7 +62,7 @@ def _update_identity_config(before: IdentityConfig | None, request: Request) -> 
     return identity
 
 
-def _build_sts_role(before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
+def build_sts_role(before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
     """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
     role = request.get("sts_role", before.sts_role if before else "")
     try:
@@ -92,7 +92,7 @@ PATHS = (
         fields=_CLIENT_FIELDS,
         describe=_describe_client_config,
         response_fields=ENTERPRISE_RESPONSE,
-        decide=_update_client_config,
+        decide=update_client_config,
         delete=CLIENT.delete,
         has_create=True,
         help="Configure the credentials and endpoints for AWS API calls.",
@@ -108,7 +108,7 @@ PATHS = (
             "ec2_metadata": StringList("Metadata fields for the tokens and aliases of EC2 logins."),
         },
         describe=msgspec.structs.asdict,
-        decide=_update_identity_config,
+        decide=update_identity_config,
         help="Configure identity aliases and their metadata.",
     ),
     *ACCOUNTS.paths(
@@ -119,7 +119,7 @@ PATHS = (
             "external_id": Text("External ID for assuming the role."),
         },
         describe=msgspec.structs.asdict,
-        decide=_build_sts_role,
+        decide=build_sts_role,
         has_create=True,
         help="Manage the STS role for an AWS account.",
         list_help="List the accounts that have an STS role.",

@@ -124,7 +124,7 @@ def load_certificate(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _build_certificate(before: AWSCertificate | None, request: Request) -> AWSCertificate:
+def build_certificate(before: AWSCertificate | None, request: Request) -> AWSCertificate:
     """Build a trusted certificate record from the request. Raise BadRequest if it is invalid."""
     kind = request.fields.get("type", PKCS7 if before is None else before.type)
     if kind not in {PKCS7, PLAIN}:
@@ -148,7 +148,7 @@ _LISTED, _ONE = CERTIFICATES.paths(
         ),
     },
     describe=lambda certificate: {"aws_public_cert": certificate.pem, "type": certificate.type},
-    decide=_build_certificate,
+    decide=build_certificate,
     has_create=True,
     help="Manage the certificates that verify identity documents.",
     list_help="List the configured certificates.",

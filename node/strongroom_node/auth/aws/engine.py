@@ -81,7 +81,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 _ACCOUNT: Final = re.compile(r"\d{12}", re.ASCII)
 
 
-def _validate_account_number(text: str) -> str:
+def validate_account_number(text: str) -> str:
     """Return the account number unchanged. Raise UnsupportedPath if it is not a valid AWS account number."""
     if _ACCOUNT.fullmatch(text) is None:
         raise UnsupportedPath
@@ -90,7 +90,7 @@ def _validate_account_number(text: str) -> str:
 
 CLIENT: Final = Records("config/client", ClientConfig)
 IDENTITY: Final = Records("config/identity", IdentityConfig, built_in={"": IdentityConfig()})
-ACCOUNTS: Final = Records("config/sts/", STSRoleConfig, field="account_id", key=_validate_account_number)
+ACCOUNTS: Final = Records("config/sts/", STSRoleConfig, field="account_id", key=validate_account_number)
 ROLES: Final = Records("role/", Role, field="role")
 
 

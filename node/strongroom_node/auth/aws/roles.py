@@ -103,11 +103,11 @@ def _update_role(before: Role | None, request: Request) -> Role:
         if before is not None and before.resolves_ids and not changes["resolves_ids"]:
             raise BadRequest("changing resolve_aws_unique_ids from true to false is not allowed")
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token), **changes)
-    _validate_role(role)
+    validate_role(role)
     return role
 
 
-def _validate_role(role: Role) -> None:
+def validate_role(role: Role) -> None:
     """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
     infers, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
     configured_bounds = [name for name, values in role.bounds.items() if values]

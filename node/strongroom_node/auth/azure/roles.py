@@ -30,7 +30,8 @@ def _describe_role(role: Role) -> dict[str, Any]:
     return {name: getattr(role, name) for name in _BINDINGS} | role.token.describe()
 
 
-def _update_role(before: Role | None, request: Request) -> Role:
+def update_role(before: Role | None, request: Request) -> Role:
+    """Return the role updated with the request's fields. Raise BadRequest if it binds nothing."""
     role = before or Role()
     role = apply_request_fields(role, request, token=parse_token_params(request, role.token))
     if not any(getattr(role, name) for name in _BINDINGS):
@@ -40,7 +41,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
 
 async def _write_role(engine: AzureAuthEngine, request: Request) -> Response | None:
     """Store a role. As in Vault, it may lack a principal and a group, but then no login succeeds."""
-    role = await ROLES.change(engine, request, _update_role)
+    role = await ROLES.change(engine, request, update_role)
     if not role.binds_identity:
         return Response(warnings=[f"every login will fail: {UNBOUND_IDENTITY}"])
     if (*role.bound_service_principal_ids, *role.bound_group_ids) == ("*",) and not role.binds_resource:

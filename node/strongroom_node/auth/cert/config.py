@@ -22,7 +22,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _update_config(before: Config | None, request: Request) -> Config:
+def update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest for an invalid cache size."""
     config = apply_request_fields(before or Config(), request)
     if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_MAX:
@@ -34,6 +34,6 @@ PATHS = CONFIG.paths(
     "config",
     fields=_FIELDS,
     describe=msgspec.structs.asdict,
-    decide=_update_config,
+    decide=update_config,
     help="Configure the cert auth method.",
 )

@@ -40,7 +40,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _update_role(before: Role | None, request: Request) -> Role:
+def update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role(certificate="")
     token = role.token
@@ -82,7 +82,7 @@ PATHS = ROLES.paths(
         **{name: REPLACED_FIELDS[name] for name in ("bound_cidrs", "max_ttl", "period", "policies", "ttl")},
     },
     describe=Role.describe,
-    decide=_update_role,
+    decide=update_role,
     help="Manage roles, which define the certificates that may log in.",
     list_help="List roles.",
 )

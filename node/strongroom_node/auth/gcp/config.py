@@ -70,7 +70,7 @@ def _require_own_credentials(request: Request, before: Config, after: Config) ->
         )
 
 
-def _update_config(request: Request, before: Config) -> Config:
+def update_config(request: Request, before: Config) -> Config:
     """Apply the request's fields. The value `default` resets a metadata list. Raises BadRequest."""
     defaults: dict[str, Any] = {name: names for name, names in _METADATA.items() if request.get(name) == ["default"]}
     defaults |= {name: ROLE_ID for name in _ALIASES if request.get(name) == ""}
@@ -87,7 +87,7 @@ def _update_config(request: Request, before: Config) -> Config:
 
 
 async def _write_config(engine: GCPAuthEngine, request: Request) -> Response | None:
-    return await engine.write_config(request, Config(), partial(_update_config, request))
+    return await engine.write_config(request, Config(), partial(update_config, request))
 
 
 PATHS = CONFIG.paths(

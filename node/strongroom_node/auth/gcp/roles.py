@@ -122,7 +122,8 @@ def _edit_labels(before: Role | None, request: Request) -> Role:
     return replace(role, bound_labels={key: value for key, value in labels.items() if key not in removed})
 
 
-def _validate_role(role: Role) -> Role:
+def validate_role(role: Role) -> Role:
+    """Return the role unchanged. Raise BadRequest if its bindings are inconsistent or above a limit."""
     accounts = role.bound_service_accounts
     if role.type == IAM and not accounts:
         raise BadRequest("IAM role type must have at least one service account")
@@ -150,7 +151,7 @@ def _list_warnings(role: Role) -> list[str]:
 
 
 async def _write_role(decide: Decide[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
-    role = await ROLES.change(engine, request, lambda before, request: _validate_role(decide(before, request)))
+    role = await ROLES.change(engine, request, lambda before, request: validate_role(decide(before, request)))
     warnings = _list_warnings(role)
     return Response(warnings=warnings) if warnings else None
 

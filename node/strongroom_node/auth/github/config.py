@@ -35,7 +35,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
         )
     base_url = before.base_url
     if request.has("base_url"):
-        base_url = _normalize_base_url(request.fields["base_url"])
+        base_url = normalize_base_url(request.fields["base_url"])
     is_same = (named.lower(), base_url) == (before.organization.lower(), before.base_url)
     number, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
     if not number:
@@ -52,7 +52,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     return Response(warnings=[warning]) if warning else None
 
 
-def _normalize_base_url(url: str) -> str:
+def normalize_base_url(url: str) -> str:
     """Return the URL with a trailing slash, as Vault does, or "" for github.com. Raise BadRequest if it is invalid."""
     try:
         return web.parse_base_url(url) + "/" if url else ""

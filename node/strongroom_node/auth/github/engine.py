@@ -31,7 +31,8 @@ def is_valid_map_key(name: str) -> bool:
     return _KEY.fullmatch(name) is not None
 
 
-def _validate_key(name: str) -> str:
+def validate_key(name: str) -> str:
+    """Return a login or team slug unchanged. Raise UnsupportedPath if it is invalid."""
     if not is_valid_map_key(name):
         raise UnsupportedPath
     return name
@@ -39,7 +40,7 @@ def _validate_key(name: str) -> str:
 
 def _declare_policy_map(prefix: str) -> Records[str]:
     """Declare a map from names to comma-separated policy lists, which are stored as written."""
-    return Records(prefix, str, field="key", key=_validate_key, encode=str.encode, decode=bytes.decode)
+    return Records(prefix, str, field="key", key=validate_key, encode=str.encode, decode=bytes.decode)
 
 
 CONFIG: Final = Records("config", Config)

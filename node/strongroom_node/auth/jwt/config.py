@@ -60,8 +60,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Replace the whole configuration, after fetching every key set that it names."""
     request.fields |= coerce_fields({"unsupported_critical_cert_extensions": StringList()}, request.data)
     config = apply_request_fields(Config(state_key=random_bytes(32)), request)
-    _check_key_source(config)
-    _check_client(config)
+    validate_config(config)
     warnings = await _check_provider_config(engine, config)
     checks = (_check_key_set(source) for source in config.split_by_key_set())
     for failure in await asyncio.gather(*checks, return_exceptions=True):
@@ -71,10 +70,16 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
     return Response(warnings=warnings) if warnings else None
 
 
-async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]:
-    """Return warnings about keys that have no effect. Raises BadRequest."""
+def validate_config(config: Config) -> None:
+    """Raise BadRequest for the faults of a configuration that are evident without calling the provider."""
+    _check_key_source(config)
+    _check_client(config)
     if config.provider not in _PROVIDERS:
         raise BadRequest(f"unsupported provider in provider_config: use one of {', '.join(filter(None, _PROVIDERS))}")
+
+
+async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]:
+    """Return warnings about keys that have no effect. Raises BadRequest."""
     try:
         settings = parse_provider_config(config)
         if isinstance(settings, GoogleSettings) and (settings.fetch_groups or settings.fetch_user_info):

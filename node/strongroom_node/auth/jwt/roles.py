@@ -51,11 +51,11 @@ def _describe_role(role: Role) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
-    role = await ROLES.change(engine, request, _update_role)
+    role = await ROLES.change(engine, request, update_role)
     return Response(warnings=[VERBOSE]) if role.verbose_oidc_logging else None
 
 
-def _update_role(before: Role | None, request: Request) -> Role:
+def update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     role = before or Role(role_type="", user_claim="")
     role = apply_request_fields(role, request, role_type=request.get("role_type") or "oidc")

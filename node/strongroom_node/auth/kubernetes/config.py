@@ -27,7 +27,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     }
 
 
-def _build_config(_before: Config | None, request: Request) -> Config:
+def build_config(_before: Config | None, request: Request) -> Config:
     """Build a complete new configuration, or raise BadRequest. As in Vault, omitted fields revert to defaults."""
     host, pem_keys = request.get("kubernetes_host", ""), request.get("pem_keys", [])
     if not host:
@@ -69,7 +69,7 @@ PATHS = CONFIG.paths(
         ),
     },
     describe=_describe_config,
-    decide=_build_config,
+    decide=build_config,
     setting=False,  # as in Vault, a write that omits the write-only reviewer token removes it
     help="Configure the connection to the Kubernetes API.",
 )

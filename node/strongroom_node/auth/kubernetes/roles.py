@@ -28,7 +28,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
     return data | role.token.describe()
 
 
-def _update_role(before: Role | None, request: Request) -> Role:
+def update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role()
     changes: dict[str, Any] = {}
@@ -83,7 +83,7 @@ PATHS = ROLES.paths(
         **REPLACED_FIELDS,
     },
     describe=_describe_role,
-    decide=_update_role,
+    decide=update_role,
     has_create=True,
     help="Manage roles, which map service accounts to policies.",
     list_help="List roles.",

@@ -29,7 +29,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     return {**config.settings.describe(), **own, **NO_SCHEDULED_ROTATION, **config.token.describe()}
 
 
-def _update_config(before: Config | None, request: Request) -> Config:
+def update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
     config = apply_request_fields(
@@ -51,7 +51,7 @@ def _update_config(before: Config | None, request: Request) -> Config:
 
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
-    config = await CONFIG.change(engine, request, _update_config)
+    config = await CONFIG.change(engine, request, update_config)
     warnings = (check_group_filter(config.settings), check_password_policy(engine.system, config.password_policy))
     return build_empty_response("; ".join(filter(None, warnings))) if any(warnings) else None
 

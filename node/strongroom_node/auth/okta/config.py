@@ -25,7 +25,7 @@ _FIELDS: Final = {
 }
 
 
-def _update_config(stored: Config | None, request: Request) -> Config:
+def update_config(stored: Config | None, request: Request) -> Config:
     """Apply a request to the configuration. Raises BadRequest."""
     before, fields = stored or Config(), request.fields
     config = Config(
@@ -63,7 +63,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={**_FIELDS, **TOKEN_FIELDS},
     describe=_describe_config,
-    decide=_update_config,
+    decide=update_config,
     has_create=True,
     help="Configure the Okta organization and the token parameters.",
 )

@@ -22,7 +22,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _update_config(before: Config | None, request: Request) -> Config:
+def update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
     policies = before.unregistered_user_policies
@@ -47,7 +47,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={**_FIELDS, **TOKEN_FIELDS},
     describe=Config.describe,
-    decide=_update_config,
+    decide=update_config,
     has_create=True,
     help="Configure the RADIUS server and the token parameters.",
 )
