@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -23,7 +23,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _NO_ROLE: Final = "no chain matching all constraints could be found for this login certificate"
-_KEY: Final = "public_key"
+PUBLIC_KEY: Final = "public_key"
+KEY_IDS: Final = "key_ids"
+"""What a token from Vault has instead of `PUBLIC_KEY`: the subject and authority key IDs, as in its metadata."""
 
 
 class RoleMatch(NamedTuple):
@@ -49,7 +51,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
             alias_metadata=metadata if engine.get_config().enable_identity_alias_metadata else {},
             display_name=role.display_name,
             metadata=metadata,
-            internal={_KEY: _hash_public_key(leaf)},
+            internal={PUBLIC_KEY: hash_public_key(leaf)},
             token=role.token,
             records=(ROLES.folder + match.name, REVOKED),
         )
@@ -66,13 +68,28 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
     if not engine.get_config().disable_binding:
         chain = _parse_client_chain(request)
         await _find_matching_role(engine, chain, name)
-        if request.secret_data.get(_KEY) != _hash_public_key(chain[0]):
+        if not _is_same_client(request.secret_data, token.meta, chain[0]):
             raise BadRequest(
                 "failed to renew entry: client identity during renewal not matching client identity used during login"
             )
     params = loaded.role.token
     require_same_policies(token, params)
     return Response(login=Renewal(token=params))
+
+
+def _is_same_client(internal: Mapping[str, Any], metadata: Mapping[str, str], leaf: x509.Certificate) -> bool:
+    """Return whether a certificate identifies the client that logged in.
+
+    Key IDs are optional, and a CA may copy them from a request, so the common name must match as well.
+    """
+    if KEY_IDS not in internal:
+        return internal.get(PUBLIC_KEY) == hash_public_key(leaf)
+    key_ids = [_format_key_id(leaf, x509.SubjectKeyIdentifier), _format_key_id(leaf, x509.AuthorityKeyIdentifier)]
+    return list(internal[KEY_IDS]) == key_ids and metadata.get("common_name", "") == _get_common_name(leaf)
+
+
+def _get_common_name(leaf: x509.Certificate) -> str:
+    return next(iter(CertificateNames(leaf).common), "")
 
 
 def _parse_client_chain(request: Request) -> Chain:
@@ -138,7 +155,7 @@ def _is_revoked(chain: Chain, lists: Mapping[str, StoredCRL]) -> bool:
     return any(each.is_revoked(certificate) for each in lists.values() for certificate in chain)
 
 
-def _hash_public_key(leaf: x509.Certificate) -> str:
+def hash_public_key(leaf: x509.Certificate) -> str:
     """Return the SHA-256 of the public key. A new certificate for the same key identifies the same client."""
     digest = hashes.Hash(hashes.SHA256())
     digest.update(leaf.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
@@ -153,7 +170,7 @@ def _build_metadata(match: RoleMatch, leaf: x509.Certificate) -> dict[str, str]:
         **{number.replace(".", "-"): texts[number] for number in allowed if number in texts},
         "authority_key_id": _format_key_id(leaf, x509.AuthorityKeyIdentifier),
         "cert_name": match.name,
-        "common_name": next(iter(CertificateNames(leaf).common), ""),
+        "common_name": _get_common_name(leaf),
         "serial_number": str(leaf.serial_number),
         "subject_key_id": _format_key_id(leaf, x509.SubjectKeyIdentifier),
     }

@@ -54,6 +54,8 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `issuer_text` is the issuer's name normalized for comparison, and `made_at` is the CRL's thisUpdate. Records from
     earlier releases have neither. `is_unverified` means that no role had the CA, so the signature was not checked.
+
+    Vault does not store the issuer. A CRL from a takeover therefore has an empty `issuer`, and applies to every CA.
     """
 
     issuer: bytes
@@ -69,7 +71,8 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         if encode_serial(certificate.serial_number) not in self.serials:
             return False
         return (
-            certificate.issuer.public_bytes() == self.issuer
+            not self.issuer
+            or certificate.issuer.public_bytes() == self.issuer
             or normalize_distinguished_name(certificate.issuer) == self.issuer_text
         )
 

@@ -3,6 +3,7 @@
 import math
 from typing import Any, Final
 
+import msgspec
 import structlog
 from cryptography import x509
 
@@ -61,8 +62,8 @@ async def refresh_crls(engine: CertEngine) -> float:
         if not before.url or now < engine.lists_due.get(name, 0.0):
             continue
         try:
-            crl = await _fetch(engine, before.url)
-            _require_newer(crl, before)
+            fetched_crl = await _fetch(engine, before.url)
+            crl = _select_replacement(fetched_crl, before)
         except BadRequest as error:
             _log.warning("CRL fetch failed", mount=engine.mount.path, list=name, reason=error.messages[0])
             continue
@@ -71,10 +72,24 @@ async def refresh_crls(engine: CertEngine) -> float:
                 if CRLS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
                     CRLS.put(tx, name, before, crl)
             await tx.commit()
-        engine.lists_due[name] = min(max(crl.next_update, now), now + REFRESH_SECONDS_MAX)
+        engine.lists_due[name] = min(max(fetched_crl.next_update, now), now + REFRESH_SECONDS_MAX)
     return min(
         (engine.lists_due.get(name, now) for name, crl in engine.load_crls().items() if crl.url), default=math.inf
     )
+
+
+def _select_replacement(crl: StoredCRL, before: StoredCRL) -> StoredCRL:
+    """Return what to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
+
+    A CRL from a takeover has no issuer to compare with, so an unverified CRL may only add serial numbers to it.
+    """
+    if before.issuer:
+        _require_newer(crl, before)
+    elif crl.is_unverified:
+        return msgspec.structs.replace(before, serials=before.serials | crl.serials)
+    elif 0 < crl.next_update < before.next_update and not before.serials <= crl.serials:
+        raise BadRequest("the CRL is older than the stored one")
+    return crl
 
 
 def _require_newer(crl: StoredCRL, before: StoredCRL) -> None:
