@@ -2,7 +2,7 @@
 
 import pytest
 from support.takeover.estates import estate
-from support.takeover.logins import assert_same_reads, build_token_fields, log_in, try_login, write_all
+from support.takeover.logins import assert_carried, build_token_fields, log_in, renew, try_login, write_all
 
 pytestmark = pytest.mark.interop
 
@@ -20,10 +20,11 @@ def users(source):
 
 def test_password_works_and_bound_cidrs_apply(server, users):
     reads, before = users
-    assert_same_reads(server, reads)
+    assert_carried(server, reads)
     after = log_in(server, "auth/people/login/ann", password="secret")
-    for name in ("policies", "metadata", "lease_duration", "num_uses"):
+    for name in ("policies", "metadata", "lease_duration", "num_uses", "entity_id"):
         assert after[name] == before[name]
+    assert renew(server, before) == 200
     assert try_login(server, "auth/people/login/ann", password="wrong") == 400
     assert try_login(server, "auth/people/login/remote", password="secret") == 403
 
@@ -54,12 +55,14 @@ def approles(source):
 
 def test_secret_id_keeps_its_accessor_expiry_and_remaining_uses(server, approles):
     reads, before, auth = approles
-    assert_same_reads(server, reads)
+    assert_carried(server, reads)
     path = "auth/apps/role/web/secret-id-accessor/lookup"
     after = server.post(path, secret_id_accessor=before["secret_id_accessor"])["data"]
     for name, value in before.items():
         assert after[name][:19] == value[:19] if name.endswith("_time") else after[name] == value
-    assert log_in(server, "auth/apps/login", role_id="web", secret_id="twice")["metadata"] == auth["metadata"]
+    again = log_in(server, "auth/apps/login", role_id="web", secret_id="twice")
+    assert (again["metadata"], again["entity_id"]) == (auth["metadata"], auth["entity_id"])
+    assert renew(server, auth) == 200
     assert try_login(server, "auth/apps/login", role_id="web", secret_id="twice") == 400
 
 

@@ -126,8 +126,8 @@ def _role_names_principal(role: Role, principal: IAMPrincipal, arn: str, user_id
 
 
 async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn: str, user_id: str) -> str:
-    """Return the principal's ARN including its path, which the ARN of an assumed role lacks."""
-    if principal.kind == "user":
+    """Return the principal's ARN including its path, which `arn` lacks if it is empty or that of an assumed role."""
+    if principal.kind == "user" and arn:
         return arn
     full, unique_id = await (await create_account_client(engine, principal.account)).fetch_full_arn(principal)
     if unique_id != user_id:
@@ -145,7 +145,8 @@ async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the role no longer exists")
     if is_ec2:
         return await ec2.renew(engine, request, role, known)
-    await _check_principal(engine, role, parse_arn(known["arn"]), known["arn"], known["user_id"])
+    full_arn = "" if known.get("lacks_path") else known["arn"]  # Vault's tokens have only the canonical ARN
+    await _check_principal(engine, role, parse_arn(known["arn"]), full_arn, known["user_id"])
     return Response(login=Renewal(token=role.token))
 
 

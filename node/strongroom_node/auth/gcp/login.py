@@ -100,6 +100,8 @@ def resolve_login_role(_engine: GCPAuthEngine, request: Request) -> str:
 async def renew(engine: GCPAuthEngine, request: Request) -> Response | None:
     """Renew a token if its account or instance could still log in with its role. Raises BadRequest."""
     stored = request.secret_data
+    if "subject" not in stored:  # a token from Vault whose metadata does not identify the caller
+        raise BadRequest("the token's role and service account are unknown: log in again")
     role = engine.get_role(stored["role"])
     subject = msgspec.convert(stored["subject"], TokenSubject)
     if role is None or request.auth is None or (role.type == GCE and subject.instance is None):

@@ -16,6 +16,17 @@ ENGINES: Final[dict[str, str]] = {
 
 AUTH_METHODS: Final[dict[str, str]] = {
     "approle": "auth.approle",
+    "aws": "auth.aws",
+    "azure": "auth.azure",
+    "cert": "auth.cert",
+    "gcp": "auth.gcp",
+    "github": "auth.github",
+    "jwt": "auth.jwt",
+    "kubernetes": "auth.kubernetes",
+    "ldap": "auth.ldap",
+    "oidc": "auth.jwt",
+    "okta": "auth.okta",
+    "radius": "auth.radius",
     "userpass": "auth.userpass",
 }
 

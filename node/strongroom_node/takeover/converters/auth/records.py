@@ -1,11 +1,15 @@
 """The conversion of records that correspond one to one: configurations, roles and policy mappings."""
 
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, TypeVar
 
+from strongroom_node.sdk.fields import Bool, Duration, Int, SignedDuration
 from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.request import Request
 from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -47,3 +51,30 @@ def convert_records(
             if records.get(item.tx, key) is not None:
                 raise Omitted("its name differs from another one only in case")
             records.put(item.tx, key, None, read(item, fields))
+
+
+def read_request(
+    fields: JSONFields,
+    paths: Iterable[Path],
+    pattern: str,
+    *names: str,
+    stored_as: Mapping[str, str] | None = None,
+    **values: Any,
+) -> Request:
+    """Build the request that would write a record, so that the API's validation applies to it. Raises Omitted.
+
+    `names` are stored under their API names, `stored_as` has the stored names of other fields, and `values` are already
+    read. An empty text or list is left out, and so gets the API's default. False and 0 are passed on.
+    """
+    path = next(path for path in paths if path.pattern == pattern)
+    for name, stored_name in ({name: name for name in names} | dict(stored_as or {})).items():
+        match path.fields[name]:
+            case Bool():
+                values[name] = fields.boolean(stored_name)
+            case Duration() | SignedDuration():
+                values[name] = fields.seconds(stored_name)
+            case Int():
+                values[name] = fields.integer(stored_name)
+            case _:
+                values[name] = fields.raw(stored_name)
+    return build_request((path,), pattern, values)

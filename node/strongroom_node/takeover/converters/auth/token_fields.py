@@ -18,6 +18,9 @@ GO_NAMES: Final = {
 }
 """The legacy fields of a record whose Go structure has no JSON names."""
 
+LEGACY_LIMITS: Final = ("max_ttl", "period", "policies", "ttl")
+"""The legacy fields that the roles of most auth methods have."""
+
 _READERS: Final = {
     "bound_cidrs": JSONFields.texts,
     "explicit_max_ttl": JSONFields.seconds,

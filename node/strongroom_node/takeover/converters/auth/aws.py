@@ -1,0 +1,179 @@
+"""The aws auth method."""
+
+from functools import partial
+from typing import Any, Final
+
+from strongroom_node.auth.aws import config, documents, roles
+from strongroom_node.auth.aws.arn import parse_arn
+from strongroom_node.auth.aws.documents import CERTIFICATES, AWSCertificate
+from strongroom_node.auth.aws.engine import (
+    ACCOUNTS,
+    CLIENT,
+    EC2,
+    IAM,
+    IDENTITY,
+    ROLES,
+    ClientConfig,
+    IdentityConfig,
+    Role,
+    STSRoleConfig,
+    validate_account_number,
+)
+from strongroom_node.auth.aws.lists import INSTANCES, TAGS, TIDY, ListEntry, TidyConfig, put_entry
+from strongroom_node.sdk.parsing.durations import parse_duration
+from strongroom_node.sdk.parsing.encoding import decode_base64
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
+from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule, reject_workload_identity
+from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_storage.crypto.entropy import random_uuid
+
+_CLIENT_FIELDS: Final = (
+    *("access_key", "allowed_sts_header_values", "endpoint", "iam_endpoint", "iam_server_id_header_value"),
+    *("max_retries", "secret_key", "sts_endpoint", "sts_region", "use_sts_region_from_client"),
+)
+_ROLE_VERSION: Final = 3
+_EXPLICIT_WILDCARDS_VERSION: Final = 2
+"""In roles of earlier versions, the ARNs of instance profiles and their roles were always prefixes."""
+_ROLE_ARN: Final = "bound_iam_role_arn"
+_PROFILE_ARN: Final = "bound_iam_instance_profile_arn"
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration, the roles, and the lists of instances and denied role tags."""
+    convert_config(mount, "config/client", CLIENT, _read_client)
+    convert_config(mount, "config/identity", IDENTITY, _read_identity)
+    convert_config(mount, "config/tidy/identity-whitelist", TIDY[INSTANCES], _read_tidy)
+    convert_config(mount, "config/tidy/roletag-blacklist", TIDY[TAGS], _read_tidy)
+    convert_records(
+        mount, "config/sts/", "config/sts/", "accounts", ACCOUNTS, _read_account, build_key=validate_account_number
+    )
+    convert_records(
+        mount, "config/certificate/", "config/certificate/", "certificates", CERTIFICATES, _read_certificate
+    )
+    convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
+    # Without its entry, anyone with an instance's document could log in, and a denied tag would work again.
+    for record in mount.scan("whitelist/identity/"):
+        with mount.item(f"{INSTANCES}/{record.name}", "instances", is_essential=True) as item:
+            put_entry(item.tx, INSTANCES, record.name, _read_list_entry(item.read_json(record)))
+    for record in mount.scan("blacklist/roletag/"):
+        with mount.item(TAGS, "denied_role_tags", is_essential=True) as item:
+            put_entry(item.tx, TAGS, decode_base64(record.name).decode(), _read_list_entry(item.read_json(record)))
+    mount.discard("config/version")
+
+
+def _read_client(item: Item, fields: JSONFields) -> ClientConfig:
+    reject_workload_identity(fields)
+    drop_root_schedule(item, fields)
+    request = read_request(fields, config.PATHS, "config/client", *_CLIENT_FIELDS)
+    with omit_on_error("one of its endpoints is not a URL"):
+        return config.update_client_config(None, request)
+
+
+def _read_identity(_item: Item, fields: JSONFields) -> IdentityConfig:
+    metadata: dict[str, Any] = {f"{kind}_metadata": read_metadata_names(fields, kind) for kind in (IAM, EC2)}
+    request = read_request(fields, config.PATHS, "config/identity", "iam_alias", "ec2_alias", **metadata)
+    with omit_on_error("it selects an alias or a metadata field that is not supported"):
+        return config.update_identity_config(None, request)
+
+
+def _read_tidy(_item: Item, fields: JSONFields) -> TidyConfig:
+    return TidyConfig(
+        safety_buffer=fields.integer("safety_buffer"), disable_periodic_tidy=fields.boolean("disable_periodic_tidy")
+    )
+
+
+def _read_account(_item: Item, fields: JSONFields) -> STSRoleConfig:
+    request = read_request(fields, config.PATHS, "config/sts/{account_id}", "sts_role", "external_id")
+    with omit_on_error("its sts_role is not an ARN"):
+        return config.build_sts_role(None, request)
+
+
+def _read_certificate(_item: Item, fields: JSONFields) -> AWSCertificate:
+    request = read_request(fields, documents.PATHS, "config/certificate/{cert_name}", "aws_public_cert", "type")
+    with omit_on_error("it cannot be parsed"):
+        return documents.build_certificate(None, request)
+
+
+def _read_role(item: Item, fields: JSONFields) -> Role:
+    role = Role(
+        auth_type=fields.text("auth_type") or EC2,
+        role_id=fields.text("role_id") or random_uuid(),
+        bounds=_read_instance_bounds(fields),
+        principals=_read_bound(fields, "bound_iam_principal_arn"),
+        principal_ids=_read_bound(fields, "bound_iam_principal_id"),
+        resolves_ids=fields.boolean("resolve_aws_unique_ids"),
+        inferred_entity_type=fields.text("inferred_entity_type"),
+        inferred_aws_region=fields.text("inferred_aws_region"),
+        allow_instance_migration=fields.boolean("allow_instance_migration"),
+        disallow_reauthentication=fields.boolean("disallow_reauthentication"),
+        role_tag=fields.text("role_tag"),
+        tag_key=fields.text("hmac_key").encode(),
+        token=read_token_params(fields, *LEGACY_LIMITS),
+    )
+    if role.auth_type not in {IAM, EC2} or fields.integer("version") > _ROLE_VERSION:
+        raise Omitted("its auth_type or its storage version is not supported")
+    with omit_on_error(
+        f"its bounds are not valid here: a principal with * before the account ID, a session, an account's root, or "
+        f"more than {roles.PRINCIPALS_MAX} principals"
+    ):
+        roles.validate_role(role)
+    if role.auth_type == EC2:
+        item.report_change("only one AWS certificate is built in: add your regions' under config/certificate")
+    return role
+
+
+def _read_bound(fields: JSONFields, name: str) -> tuple[str, ...]:
+    """Return a list of bound values. Before Vault 0.9.6 each bound had one value, under the name without `_list`."""
+    single_value = fields.text(name)
+    return fields.texts(f"{name}_list") or ((single_value,) if single_value else ())
+
+
+def _read_instance_bounds(fields: JSONFields) -> dict[str, tuple[str, ...]]:
+    bounds = {name: values for name in roles.BOUNDS if (values := _read_bound(fields, name))}
+    if ":instance-profile/" in fields.text(_ROLE_ARN):  # the first releases had one field for both
+        bounds[_PROFILE_ARN] = bounds.pop(_ROLE_ARN)
+    if fields.integer("version") < _EXPLICIT_WILDCARDS_VERSION:
+        for name in bounds.keys() & {_ROLE_ARN, _PROFILE_ARN}:
+            bounds[name] = tuple(f"{arn}*" for arn in bounds[name])
+    return bounds
+
+
+def _read_list_entry(fields: JSONFields) -> ListEntry:
+    return ListEntry(
+        created=fields.time("creation_time"),
+        expires=fields.time("expiration_time"),
+        updated=fields.time("last_updated_time"),
+        role=fields.text("role"),
+        nonce=fields.text("client_nonce"),
+        pending_time=fields.text("pending_time"),
+        once=fields.boolean("disallow_reauthentication"),
+    )
+
+
+def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
+    """Return the role and the principal or instance, which a renewal checks again."""
+    read = partial(_read_login_value, login)
+    login.internal.ignore("account_id", "inferred_aws_region", "inferred_hostname", "role_id")
+    if not read("canonical_arn"):
+        tag_max_ttl = parse_duration(read("role_tag_max_ttl") or "0s")
+        return {name: read(name) for name in ("role", "instance_id", "region", "account_id")} | {"max_ttl": tag_max_ttl}
+    arn = read("canonical_arn")
+    principal = parse_arn(arn)
+    instance_id = read("inferred_entity_id")
+    if principal.kind == "role":  # a role that infers instances takes the ID from the session's name
+        session = f"{principal.name}/{instance_id or 'unknown'}"
+        arn = f"arn:{principal.partition}:sts::{principal.account}:assumed-role/{session}"
+    return {"role": read("role_name"), "arn": arn, "user_id": read("client_user_id"), "lacks_path": True}
+
+
+def _read_login_value(login: SourceLogin, name: str) -> str:
+    """Return a fact about a login. Before Vault 1.5, most were only in the token's metadata."""
+    return login.internal.text(name) or login.metadata.get(name, "")
+
+
+CONVERTER: Final = MountConverter(convert, convert_login=convert_login)

@@ -1,0 +1,88 @@
+"""The azure auth method."""
+
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.auth.azure import roles
+from strongroom_node.auth.azure.config import RETRIES_MAX
+from strongroom_node.auth.azure.engine import CONFIG, ROLES, Config, Role
+from strongroom_node.sdk.cloud.azure.client import find_environment
+from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS, RotatedSecret
+from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
+from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
+from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+_ROLE_FIELDS: Final = (
+    *("bound_group_ids", "bound_locations", "bound_resource_groups", "bound_scale_sets"),
+    *("bound_service_principal_ids", "bound_subscription_ids"),
+)
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the roles."""
+    convert_config(mount, "config", CONFIG, partial(_read_config, mount))
+    convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
+    mount.discard("wal/")  # its only kind of entry marks a root rotation, whose secrets are in the configuration
+
+
+def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
+    reject_workload_identity(fields)
+    now = mount.conversion.now
+    defaults = Config()
+    config = Config(
+        tenant_id=fields.text("tenant_id"),
+        resource=fields.text("resource"),
+        environment=fields.text("environment"),
+        client_id=fields.text("client_id"),
+        client_secret=fields.text("client_secret"),
+        root_password_ttl=fields.seconds("root_password_ttl") or ROOT_PASSWORD_TTL_SECONDS,
+        max_retries=min(fields.integer("max_retries") or defaults.max_retries, RETRIES_MAX),
+        retry_delay=fields.seconds("retry_delay") or defaults.retry_delay,
+        max_retry_delay=fields.seconds("max_retry_delay") or defaults.max_retry_delay,
+        schedule=read_root_schedule(fields, now),
+    )
+    with omit_on_error("its environment is not supported"):
+        find_environment(config.environment)
+    schedule_root_rotation(mount, item, config.schedule)
+    return _apply_rotation(item, fields, config, now)
+
+
+def _apply_rotation(item: Item, fields: JSONFields, config: Config, now: float) -> Config:
+    """Add what root rotations have stored. Vault switches to a new secret a minute after it has created it."""
+    key_id = fields.text("client_secret_key_id")
+    expires_at = fields.time("root_password_expiration_date")
+    pending = RotatedSecret(
+        key_id=fields.text("new_client_secret_key_id"),
+        expires_at=fields.time("new_client_secret_expiration_date"),
+        previous_secret=config.client_secret,
+        fallback_until=now + AzureRootRotation.overlap_seconds,
+    )
+    fields.ignore("new_client_secret_created")
+    if new_secret := fields.text("new_client_secret"):  # the old cluster may have deleted the previous one by now
+        item.report_change("its pending root rotation is complete: remove the previous client secret in Azure")
+        return replace(config, client_secret=new_secret, rotated=pending)
+    if not key_id:
+        return config
+    rotated = RotatedSecret(key_id=key_id, expires_at=expires_at, previous_secret="", fallback_until=0.0)
+    return replace(config, rotated=rotated)
+
+
+def _read_role(_item: Item, fields: JSONFields) -> Role:
+    token = read_token_params(fields, *LEGACY_LIMITS, "num_uses")
+    return roles.update_role(Role(token=token), read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS))
+
+
+def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
+    """Return the role's name."""
+    return {"role": login.internal.text("role")}
+
+
+CONVERTER: Final = MountConverter(convert, convert_login=convert_login)

@@ -1,0 +1,92 @@
+"""The gcp auth method."""
+
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.auth.gcp import config, roles
+from strongroom_node.auth.gcp.records import CONFIG, ENDPOINTS, GCE, IAM, JWT_TTL_SECONDS_DEFAULT, ROLES, Config, Role
+from strongroom_node.auth.gcp.tokens import InstanceClaims, TokenSubject
+from strongroom_node.sdk.cloud.gcp.client import ServiceAccountKey, parse_key_file
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
+from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
+from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+from strongroom_storage.crypto.entropy import random_uuid
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the roles."""
+    convert_config(mount, "config", CONFIG, partial(_read_config, mount))
+    convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
+
+
+def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
+    reject_workload_identity(fields)
+    fields.ignore("google_certs_endpoint")  # Vault has not used it since 1.1
+    credentials = fields.object("credentials")
+    key_fields = {name: credentials.text(name) for name in ServiceAccountKey.__struct_fields__}
+    key_file = msgspec.json.encode(key_fields).decode() if any(key_fields.values()) else None
+    with omit_on_error("its credentials are not the key of a service account"):
+        key = parse_key_file(key_file) if key_file else None
+    values: dict[str, Any] = {f"{kind}_metadata": read_metadata_names(fields, kind) for kind in (IAM, GCE)}
+    values["custom_endpoint"] = {service: fields.text(f"{service}_custom_endpoint") for service in ENDPOINTS}
+    request = read_request(fields, config.PATHS, "config", "iam_alias", "gce_alias", credentials=key_file, **values)
+    with omit_on_error("its aliases or metadata are not supported, or it has a custom_endpoint but no credentials"):
+        settings = config.update_config(request, Config())
+    schedule = read_root_schedule(fields, mount.conversion.now)
+    schedule_root_rotation(mount, item, schedule)
+    return replace(settings, credentials=key, schedule=schedule)
+
+
+def _read_role(_item: Item, fields: JSONFields) -> Role:
+    role = Role(
+        type=fields.text("role_type"),
+        role_id=fields.text("role_id") or random_uuid(),
+        bound_service_accounts=fields.texts("bound_service_accounts", "service_accounts"),
+        bound_projects=_read_bound(fields, "bound_projects", "project_id"),
+        add_group_aliases=fields.boolean("add_group_aliases"),
+        max_jwt_exp=fields.seconds("max_jwt_exp") or JWT_TTL_SECONDS_DEFAULT,
+        allow_gce_inference=fields.boolean("allow_gce_inference"),
+        bound_zones=_read_bound(fields, "bound_zones", "bound_zone"),
+        bound_regions=_read_bound(fields, "bound_regions", "bound_region"),
+        bound_instance_groups=_read_bound(fields, "bound_instance_groups", "bound_instance_group"),
+        bound_labels=fields.text_map("bound_labels"),
+        token=read_token_params(fields, *LEGACY_LIMITS),
+    )
+    if role.type not in {IAM, GCE} or len(role.bound_instance_groups) > roles.GROUPS_MAX:
+        raise Omitted(f"its type is not supported, or it has more than {roles.GROUPS_MAX} instance groups")
+    with omit_on_error("its bindings or its max_jwt_exp are not valid here"):
+        return roles.validate_role(role)
+
+
+def _read_bound(fields: JSONFields, name: str, legacy_name: str) -> tuple[str, ...]:
+    """Return a list of bound values. Its legacy field holds a single value."""
+    single_value = fields.text(legacy_name)
+    return fields.texts(name) or ((single_value,) if single_value else ())
+
+
+def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
+    """Return the role and the caller. Vault has them only in the metadata, and renews no token that lacks them."""
+    metadata = login.metadata
+    account = metadata.get("service_account_id", "")
+    is_instance = "instance_id" in metadata
+    instance_fields = {name: metadata[name] for name in InstanceClaims.__struct_fields__ if name in metadata}
+    try:
+        instance = msgspec.convert(instance_fields, InstanceClaims, strict=False) if is_instance else None
+    except msgspec.ValidationError:
+        return {}
+    if not account or "role" not in metadata:
+        return {}
+    subject = TokenSubject(account, metadata.get("service_account_email", ""), instance)
+    return {"role": metadata["role"].lower(), "subject": msgspec.to_builtins(subject)}
+
+
+CONVERTER: Final = MountConverter(convert, convert_login=convert_login)

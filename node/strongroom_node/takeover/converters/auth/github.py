@@ -1,0 +1,52 @@
+"""The github auth method."""
+
+from typing import Any, Final
+
+from strongroom_node.auth.github.config import normalize_base_url
+from strongroom_node.auth.github.engine import CONFIG, TEAMS, USERS, Config, validate_key
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.converters.auth.records import convert_config, convert_records
+from strongroom_node.takeover.converters.auth.token_fields import read_token_params
+from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the policy maps."""
+    convert_config(mount, "config", CONFIG, _read_config)
+    for path, records in (("map/teams/", TEAMS), ("map/users/", USERS)):
+        convert_records(
+            mount,
+            f"struct/{path}",
+            path,
+            "mappings",
+            records,
+            _read_policies,
+            build_key=validate_key,
+            is_essential=True,
+        )
+
+
+def _read_config(_item: Item, fields: JSONFields) -> Config:
+    token = read_token_params(fields, "max_ttl", "ttl")
+    with omit_on_error("its organization or base_url is not valid here"):
+        return Config(
+            organization=validate_key(fields.text("organization")),
+            organization_id=fields.integer("organization_id"),
+            base_url=normalize_base_url(fields.text("base_url")),
+            token=token,
+        )
+
+
+def _read_policies(_item: Item, fields: JSONFields) -> str:
+    fields.ignore("key")  # the name, as it was typed
+    return fields.text("value")
+
+
+def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
+    """Return the GitHub token, with which a renewal checks the membership again."""
+    return {"token": login.internal.text("token")}
+
+
+CONVERTER: Final = MountConverter(convert, convert_login=convert_login)

@@ -1,0 +1,80 @@
+"""The ldap auth method."""
+
+from typing import Any, Final
+
+from strongroom_node.auth.ldap import config
+from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, Config, PolicyMapping
+from strongroom_node.sdk.ldap.settings import check_group_filter
+from strongroom_node.sdk.names.validation import encode_key_segment
+from strongroom_node.sdk.token_fields import sanitize_policies
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule
+from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.token_fields import read_token_params
+from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+_FIELDS: Final = (
+    *("anonymous_group_search", "binddn", "bindpass", "certificate", "deny_null_bind", "dereference_aliases"),
+    *("discoverdn", "groupdn", "insecure_tls", "max_page_size", "password_policy", "rotation_url", "schema"),
+    *("starttls", "tls_max_version", "tls_min_version", "upndomain", "url", "use_token_groups", "userattr", "userdn"),
+    *("userfilter", "username_as_alias"),
+)
+_GO_FIELDS: Final = {
+    "client_tls_cert": "ClientTLSCert",
+    "client_tls_key": "ClientTLSKey",
+    "enable_samaccountname_login": "EnableSamaccountnameLogin",
+}
+_TRUE_IF_ABSENT: Final = {
+    "case_sensitive_names": "CaseSensitiveNames",
+    "use_pre111_group_cn_behavior": "use_pre111_group_cn_behavior",
+}
+"""A configuration from before these settings existed keeps the behavior of that time."""
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the policy mappings."""
+    convert_config(mount, "config", CONFIG, _read_config)
+    for prefix, kind, records in (("user/", "users", USERS), ("group/", "groups", GROUPS)):
+        convert_records(
+            mount,
+            prefix,
+            f"{kind}/",
+            "mappings",
+            records,
+            _read_mapping,
+            build_key=encode_key_segment,
+            is_essential=True,
+        )
+
+
+def _read_config(item: Item, fields: JSONFields) -> Config:
+    drop_root_schedule(item, fields)
+    token = read_token_params(fields)
+    values: dict[str, Any] = {
+        name: fields.boolean(stored_name) or not fields.has(stored_name)
+        for name, stored_name in _TRUE_IF_ABSENT.items()
+    }
+    values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
+    values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # empty is not the default
+    request = read_request(fields, config.PATHS, "config", *_FIELDS, stored_as=_GO_FIELDS, **values)
+    with omit_on_error("its url, TLS settings, userfilter or schema are not valid here"):
+        converted = config.update_config(Config(token=token), request)
+    if fields.text("groupfilter") and check_group_filter(converted.settings):
+        item.report_change("its groupfilter is not valid here, so logins fail until it is corrected")
+    if not converted.settings.deny_null_bind:
+        item.report_change("an empty password no longer logs in, although deny_null_bind is false")
+    return converted
+
+
+def _read_mapping(_item: Item, fields: JSONFields) -> PolicyMapping:
+    return PolicyMapping(policies=sanitize_policies(fields.texts("Policies")), groups=fields.texts("Groups"))
+
+
+def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
+    """Return the password, with which a renewal binds again."""
+    return {"password": login.internal.text("password")}
+
+
+CONVERTER: Final = MountConverter(convert, convert_login=convert_login)
