@@ -13,6 +13,8 @@ CACHE = Path(os.environ.get("STRONGROOM_CONDA_CACHE") or debian.CACHE / "conda")
 INSTALL_TIMEOUT_SECONDS = 900
 ENVIRONMENTS = {
     "vault": ("vault=2.0.1", "terraform=1.15.5", "terraform-provider-vault=5.9.0"),
+    "vault-1.1": ("vault==v1.1.3",),  # this one version is published with a "v"
+    "vault-1.19": ("vault=1.19.0",),
     "services": ("kubernetes-server=1.34", "etcd", "consul"),
     "mysql": ("mysql-server=9",),
     "mysql-8": ("mysql-server=8.0",),
