@@ -20,6 +20,9 @@ from strongroom_storage.errors import StoreCorrupt, StoreLocked
 from strongroom_storage.files import replace_file, sync_directory
 
 FORMAT: Final = 1
+IMPORT_DIRECTORY: Final = "unfinished-import"
+"""The directory in which a migration or takeover builds a store. It exists until after the marker is written."""
+
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -98,6 +101,9 @@ class StoreDirectory:
 
         Raises StoreCorrupt.
         """
+        if has_unfinished_import(self.path):
+            raise StoreCorrupt(f"a takeover or migration into {self.path} was interrupted: run that command again")
+        shutil.rmtree(self.path / IMPORT_DIRECTORY, ignore_errors=True)  # a restore deletes the marker for a moment
         marker = self.read_marker()
         names = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
         first = int(names[0].stem) if names and names[0].stem.isdecimal() else None
@@ -139,6 +145,11 @@ class StoreDirectory:
             copy_file(checkpoint / DATA_FILE, temporary_path)
             temporary_path.rename(self.live / DATA_FILE)
         sync_directory(self.live)
+
+
+def has_unfinished_import(path: Path) -> bool:
+    """Return whether the store's files in a directory were left by an import that did not complete."""
+    return (path / IMPORT_DIRECTORY).exists() and not (path / "state").exists()
 
 
 def read_boot_id() -> str:

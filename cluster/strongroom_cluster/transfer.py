@@ -3,7 +3,6 @@
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from itertools import islice
 from pathlib import Path
 from struct import Struct
 from typing import Final, NamedTuple
@@ -11,7 +10,7 @@ from typing import Final, NamedTuple
 from strongroom_cluster.archive.layout import is_archived
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.recovery import IMPORT_DIRECTORY, StoreDirectory, has_unfinished_import
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
@@ -22,7 +21,11 @@ from strongroom_storage.files import sync_directory
 
 _APPLIED: Final = Struct(">QQ")
 _BATCH_RECORDS: Final = 256
-_TEMPORARY_DIRECTORY: Final = "arriving"
+_BATCH_BYTES: Final = 4 << 20
+_IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
+_IMPORTED: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
+"""The beginnings of the names that an import creates before its marker."""
+
 _ROSTER_PREFIX: Final = b"core/raft/nodes/"
 """The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
 
@@ -57,54 +60,89 @@ def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
 def import_state_into_directory(path: Path, state: ExportedState, local_records: Sequence[Change] = ()) -> None:
     """Create a journal-based storage in an empty directory. `local_records` holds records specific to that storage.
 
-    The journal starts after the state, so a checkpoint is created too. Raises TransferRejected or StoreLocked.
+    The journal starts after the state, so a checkpoint is created too. An error leaves the directory empty. After a
+    crash, no server opens it, and the next import accepts it. Raises TransferRejected, StoreLocked or StoreFull.
     """
     directory = StoreDirectory(path)
-    temporary_path = path / _TEMPORARY_DIRECTORY
     try:
-        shutil.rmtree(temporary_path, ignore_errors=True)  # left by an interrupted migration
         require_empty_directory(path)
-        live, checkpoint = temporary_path / "store", temporary_path / f"{CHECKPOINT_PREFIX}{state.log_index:020d}"
-        for created_path in (live, checkpoint):
-            created_path.mkdir(mode=0o700, parents=True)
-        _write_store(live, state, local_records)
-        copy_file(live / DATA_FILE, checkpoint / DATA_FILE)
-        journal = FileJournal(temporary_path / "journal", create=True)
-        journal.reset(state.log_index)
-        journal.close()
-        for created_path in (live, checkpoint, temporary_path):
-            sync_directory(created_path)
-        # Move the live store last, so that an incomplete directory fails to open with a clear error.
-        for created_path in (temporary_path / "journal", checkpoint, live):
-            created_path.rename(path / created_path.name)
-        temporary_path.rmdir()
-        directory.write_marker(is_clean=True)
+        try:
+            _delete_unfinished_import(path)
+            _write_files(path, state, local_records)
+            directory.write_marker(is_clean=True)
+        except BaseException:
+            (path / "state").unlink(missing_ok=True)
+            _delete_unfinished_import(path)
+            raise
+        shutil.rmtree(path / IMPORT_DIRECTORY, ignore_errors=True)
     finally:
-        shutil.rmtree(temporary_path, ignore_errors=True)
         directory.unlock()
-
-
-_IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
 
 
 def require_empty_directory(path: Path) -> None:
     """Raise TransferRejected if a directory exists and cannot receive a state."""
-    if path.exists() and (
-        unexpected_files := sorted({entry.name for entry in path.iterdir()} - _IGNORED_FILES - {_TEMPORARY_DIRECTORY})
-    ):
-        raise TransferRejected(
-            f"{path} is not empty: it has {', '.join(unexpected_files[:5])}; specify an empty directory"
-        )
+    if not path.exists():
+        return
+    names = {entry.name for entry in path.iterdir()} - _IGNORED_FILES.union(_list_unfinished_import(path))
+    if listed := ", ".join(sorted(names)[:5]):
+        raise TransferRejected(f"{path} is not empty: it has {listed}; specify an empty directory")
+
+
+def _list_unfinished_import(path: Path) -> list[str]:
+    """Return the names that an unfinished import has left. Its directory identifies the others, so it is last."""
+    names = [entry.name for entry in path.iterdir() if entry.name.startswith(_IMPORTED)]
+    return sorted(names, key=lambda name: name == IMPORT_DIRECTORY) if has_unfinished_import(path) else []
+
+
+def _delete_unfinished_import(path: Path) -> None:
+    for name in _list_unfinished_import(path):
+        if (path / name).is_dir():
+            shutil.rmtree(path / name)
+        else:
+            (path / name).unlink()
+
+
+def _write_files(path: Path, state: ExportedState, local_records: Sequence[Change]) -> None:
+    temporary_path = path / IMPORT_DIRECTORY
+    live = temporary_path / "store"
+    checkpoint = temporary_path / f"{CHECKPOINT_PREFIX}{state.log_index:020d}"
+    for created_path in (temporary_path, live, checkpoint):
+        created_path.mkdir(mode=0o700)
+    sync_directory(path)
+    _write_store(live, state, local_records)
+    copy_file(live / DATA_FILE, checkpoint / DATA_FILE)
+    journal = FileJournal(temporary_path / "journal", create=True)
+    journal.reset(state.log_index)
+    journal.close()
+    for created_path in (live, checkpoint, temporary_path):
+        sync_directory(created_path)
+    for created_path in (temporary_path / "journal", checkpoint, live):
+        created_path.rename(path / created_path.name)
+    sync_directory(path)
 
 
 def _write_store(directory: Path, state: ExportedState, local_records: Sequence[Change]) -> None:
     store = LMDBBackend(directory)
     try:
-        records = state.records()
-        while run := list(islice(records, _BATCH_RECORDS)):
-            store.append(run)
+        for batch in _split_into_batches(state.records()):
+            store.append(batch)
+            store.trim()
         store.apply([*local_records, (APPLIED_KEY, _APPLIED.pack(state.log_index, state.term))])
         store.sync()
     finally:
         store.close()
     (directory / "lock.mdb").unlink(missing_ok=True)
+
+
+def _split_into_batches(records: Iterator[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, bytes]]]:
+    batch: list[tuple[bytes, bytes]] = []
+    size = 0
+    for record in records:
+        batch.append(record)
+        size += len(record[1])
+        if len(batch) >= _BATCH_RECORDS or size >= _BATCH_BYTES:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch
