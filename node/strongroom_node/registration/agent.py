@@ -33,28 +33,44 @@ class ConsulAgent:
 
     async def put(self, path: str, body: object = None) -> bytes:
         """Send a PUT and return the response body. Raises ConsulRequestFailed."""
-        return await self._send_request(
-            "PUT", path, b"" if body is None else msgspec.json.encode(body), REQUEST_TIMEOUT_SECONDS
-        )
+        encoded = b"" if body is None else msgspec.json.encode(body)
+        return (await self.send_request("PUT", path, encoded, REQUEST_TIMEOUT_SECONDS)).body
 
     async def get(self, path: str, seconds: float = 0.0) -> bytes:
         """Send a GET and return the response body. `seconds` extends the timeout. Raises ConsulRequestFailed."""
-        return await self._send_request("GET", path, None, REQUEST_TIMEOUT_SECONDS + seconds)
+        return (await self.send_request("GET", path, None, REQUEST_TIMEOUT_SECONDS + seconds)).body
 
-    async def _send_request(self, method: str, path: str, body: bytes | None, seconds: float) -> bytes:
+    async def send_request(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        seconds: float,
+        *,
+        client: web.WebClient | None = None,
+        bytes_max: int = web.RESPONSE_BYTES_MAX,
+    ) -> web.WebResponse:
+        """Send a request, over the connections of `client` if there is one. Raises ConsulRequestFailed unless 200."""
         token, address = self.token or self._read_token(), self.unix_socket or self.base
         headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
         url = f"{self.base}/v1/{path}"
         try:
-            response = await web.send_request(
-                method, url, headers=headers, body=body, tls=self.tls, seconds=seconds, unix_socket=self.unix_socket
+            response = await (client or web).send_request(
+                method,
+                url,
+                headers=headers,
+                body=body,
+                tls=self.tls,
+                seconds=seconds,
+                bytes_max=bytes_max,
+                unix_socket=self.unix_socket,
             )
         except web.WebFailed as error:
             raise ConsulRequestFailed(f"{address} is unreachable: {error}") from error
         if response.status != 200:
             reason = response.body[:200].decode(errors="replace").strip()
             raise ConsulRequestFailed(f"{address} responded with status {response.status}: {reason}", response.status)
-        return response.body
+        return response
 
     def _read_token(self) -> str:
         try:

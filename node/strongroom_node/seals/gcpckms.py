@@ -77,7 +77,9 @@ class CloudKMSKeyService:
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
         """Encrypt a data key with the primary version, whose name is the result's key ID."""
-        response = await self._call_kms("encrypt", _encode_checked("plaintext", data_key), _EncryptResponse)
+        response = await self._call_kms(
+            "encrypt", _encode_checked("plaintext", data_key), ADDITIONAL_DATA, _EncryptResponse
+        )
         is_verified = response.is_plaintext_verified and response.is_additional_data_verified
         if not is_verified or response.checksum != compute_crc32c(response.ciphertext):
             raise SealUnavailable(_CORRUPTED)
@@ -88,17 +90,25 @@ class CloudKMSKeyService:
 
         The stored key ID is not used. Otherwise an attacker with write access to the disk could name their own key.
         """
-        response = await self._call_kms("decrypt", _encode_checked("ciphertext", wrapped.ciphertext), _DecryptResponse)
-        if response.checksum != compute_crc32c(response.plaintext):
-            raise SealUnavailable(_CORRUPTED)
-        return response.plaintext
+        return await self._decrypt(wrapped.ciphertext, ADDITIONAL_DATA)
+
+    async def decrypt_foreign(self, wrapped: WrappedKey) -> bytes:
+        """Decrypt like `decrypt` what Vault has encrypted, which has no additional data."""
+        return await self._decrypt(wrapped.ciphertext, b"")
 
     async def run(self) -> None:
         """Do nothing: access tokens are renewed on demand."""
 
-    async def _call_kms(self, method: str, fields: Mapping[str, str], kind: type[T]) -> T:
+    async def _decrypt(self, ciphertext: bytes, additional_data: bytes) -> bytes:
+        fields = _encode_checked("ciphertext", ciphertext)
+        response = await self._call_kms("decrypt", fields, additional_data, _DecryptResponse)
+        if response.checksum != compute_crc32c(response.plaintext):
+            raise SealUnavailable(_CORRUPTED)
+        return response.plaintext
+
+    async def _call_kms(self, method: str, fields: Mapping[str, str], additional_data: bytes, kind: type[T]) -> T:
         url = f"{KMS}/{self._key_name}:{method}"
-        body = {**fields, **_encode_checked("additionalAuthenticatedData", ADDITIONAL_DATA)}
+        body = {**fields, **_encode_checked("additionalAuthenticatedData", additional_data)}
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 response = await self._gcp.call(

@@ -17,15 +17,16 @@ from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
 from strongroom_node.takeover.formats.keyring import KEYRING_KEY, open_keyring
-from strongroom_node.takeover.formats.seal_blob import SealBlob, decode_seal_blob
+from strongroom_node.takeover.formats.seal_blob import BLOB_BYTES_MAX, SealBlob, decode_seal_blob
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.verification.offline import ShareReader, collect_shares
+from strongroom_storage.seal.errors import SharePlanInvalid
 from strongroom_storage.seal.shares import KEY_BYTES, SharePlan
 
 
 @dataclass(frozen=True, slots=True)
 class SourceSeal:
-    """The source's seal. `decrypt` raises FormatInvalid or SealError."""
+    """The source's seal. `decrypt` raises FormatInvalid or TakeoverFailed."""
 
     type: str
     decrypt: Callable[[SealBlob], bytes] = field(repr=False)
@@ -45,30 +46,45 @@ class SourceKeys:
 
 
 def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: ShareReader) -> SourceKeys:
-    """Set `store.keyring`. Without `seal`, the source must use Shamir's. Raises TakeoverFailed or SealError."""
-    config = store.get(SEAL_CONFIG_PATH)
+    """Set `store.keyring`. Without `seal`, the source must use Shamir's. Raises TakeoverFailed."""
+    config = _read_unencrypted(store, SEAL_CONFIG_PATH)
     keyring = store.get(KEYRING_KEY)
     if config is None or keyring is None:
         raise TakeoverFailed("the source has no keyring: it is damaged, or is not an initialized Vault or OpenBao")
+    stored_root = _read_unencrypted(store, ROOT_KEY_PATH)
     try:
-        seal_type = JSONFields.decode(config.stored).text("type") or "shamir"
-        if seal_type != (seal.type if seal else "shamir"):
-            raise TakeoverFailed(
-                f"the source is sealed with {seal_type[:64]!r}: pass the old server's configuration with -from-config. "
-                "If a seal migration is unfinished, complete it first"
-            )
-        keys = _read_shamir_keys(config.stored, read_share) if seal is None else _read_recovery_keys(store, seal)
-        stored_root = store.get(ROOT_KEY_PATH)
+        _require_seal_type(JSONFields.decode(config).text("type") or "shamir", seal)
+        keys = _read_shamir_keys(config, read_share) if seal is None else _read_recovery_keys(store, seal)
         # Before Vault 1.3, the shares combined to the root key itself.
-        root_key = keys.held_key if stored_root is None else _decode_root_key(keys.seal.unwrap(stored_root.stored))
+        root_key = keys.held_key if stored_root is None else _decode_root_key(keys.seal.unwrap(stored_root))
     except FormatInvalid as error:
-        raise TakeoverFailed(f"the keys are wrong, or the source's root key is damaged: {error}") from error
+        cause = "a rekey or seal migration is unfinished, or the source's root key is damaged"
+        raise TakeoverFailed(f"the keys are wrong, {cause}: {error}") from error
     try:
         store.keyring = open_keyring(root_key, keyring.stored)
     except FormatInvalid as error:
-        cause = "the keys are wrong" if stored_root is None else "a rekey is unfinished"
+        cause = "the keys are wrong" if stored_root is None else "a rekey or seal migration is unfinished"
         raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is damaged") from error
     return keys
+
+
+def _read_unencrypted(store: SourceStore, key: str) -> bytes | None:
+    """Return a record of the seal. Nothing has authenticated it yet, so its size is limited before it is decoded."""
+    record = store.get(key)
+    if record is not None and len(record.stored) > BLOB_BYTES_MAX:
+        raise TakeoverFailed(f"the source is damaged: {key} has more than {BLOB_BYTES_MAX >> 10} KiB")
+    return None if record is None else record.stored
+
+
+def _require_seal_type(stored_type: str, seal: SourceSeal | None) -> None:
+    if stored_type == "multiseal":
+        raise TakeoverFailed("the source has several seals of Vault Enterprise, which is not supported")
+    configured_type = seal.type if seal else "shamir"
+    if stored_type != configured_type:
+        raise TakeoverFailed(
+            f"the source is sealed with {stored_type[:64]!r}, not {configured_type!r}: pass the old server's "
+            "configuration with -from-config. If a seal migration is unfinished, complete it first"
+        )
 
 
 def _read_shamir_keys(config: bytes, read_share: ShareReader) -> SourceKeys:
@@ -81,20 +97,25 @@ def _read_shamir_keys(config: bytes, read_share: ShareReader) -> SourceKeys:
 
 
 def _read_recovery_keys(store: SourceStore, seal: SourceSeal) -> SourceKeys:
-    config = store.get(RECOVERY_CONFIG_PATH)
-    wrapped = store.get(RECOVERY_KEY_PATH)
+    config = _read_unencrypted(store, RECOVERY_CONFIG_PATH)
+    wrapped = _read_unencrypted(store, RECOVERY_KEY_PATH)
     if wrapped is None:
+        if config is not None and JSONFields.decode(config).integer("secret_shares"):
+            raise FormatInvalid("the recovery key is missing")
         return SourceKeys(seal, NO_PLAN, b"")
-    key = seal.unwrap(wrapped.stored)
+    key = seal.unwrap(wrapped)
     if config is None or len(key) != KEY_BYTES:
         raise FormatInvalid("the recovery key has no configuration, or an unsupported size")
-    return SourceKeys(seal, _read_share_plan(config.stored), key)
+    return SourceKeys(seal, _read_share_plan(config), key)
 
 
 def _read_share_plan(config: bytes) -> SharePlan:
     fields = JSONFields.decode(config)
     plan = SharePlan(fields.integer("secret_shares"), fields.integer("secret_threshold"))
-    plan.check()
+    try:
+        plan.check()
+    except SharePlanInvalid:
+        raise FormatInvalid("the number of shares or the threshold is invalid") from None
     return plan
 
 

@@ -1,6 +1,7 @@
 """The steps of a takeover: copy the source, convert it, verify the result, and fill the target storage."""
 
 import asyncio
+import shutil
 import time
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
@@ -9,7 +10,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final, Protocol
 
+import lmdb
+
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.journal import SEGMENT_BYTES
 from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
 from strongroom_node.config.report import ConfigInvalid
@@ -36,6 +40,7 @@ from strongroom_node.verification.checks import check_store
 from strongroom_node.verification.offline import ShareReader
 from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.errors import StorageError
+from strongroom_storage.seal.shares import SharePlan
 
 _PROGRESS_RECORDS: Final = 2048
 _INDEX_MIN: Final = 1000
@@ -61,17 +66,31 @@ class TakeoverOptions:
     writes: bool = False
     consents: Container[str] = ()
     on_progress: ShowProgress = lambda _phase, _count, _total: None
+    on_commit: Callable[[], None] = lambda: None
+    """Called, on any thread, when the last record is written. The run must not be interrupted after that."""
     now: Callable[[], float] = time.time
 
 
 @dataclass(frozen=True, slots=True)
+class DiskSpace:
+    """The bytes that a run needs in a directory, and those that were free before it. A database has no `path`."""
+
+    path: str
+    needed_bytes: int
+    free_bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TakeoverResult:
-    """The report, the omissions that lack consent, and the disk space that the run needs."""
+    """The report, the omissions that lack consent, the disk space of the run, and the source's and the new seal."""
 
     report: dict[str, Any]
     missing_consents: list[str]
-    scratch_bytes: int
-    state_bytes: int
+    scratch_space: DiskSpace
+    storage_space: DiskSpace
+    source_seal: str
+    target_seal: str
+    shares: SharePlan
 
 
 def take_over(options: TakeoverOptions) -> TakeoverResult:
@@ -83,7 +102,7 @@ def take_over(options: TakeoverOptions) -> TakeoverResult:
             path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
             scratch = stack.enter_context(closing(ScratchDirectory(path)))
             return _run_steps(options, config, storage_type, scratch, stack.enter_context(asyncio.Runner()))
-    except (ClusterError, ConfigInvalid, StorageError, OSError) as error:
+    except (ClusterError, ConfigInvalid, StorageError, OSError, lmdb.Error) as error:
         raise TakeoverFailed(str(error)) from error
     except VerificationFailed as error:
         raise TakeoverFailed(f"the converted state fails verification: {error}") from error
@@ -102,6 +121,9 @@ def _run_steps(
     transfer = TRANSFERS[storage_type]
     if options.writes or storage_type not in DATABASE_LOGINS:  # checking a database writes to it
         runner.run(transfer.require_empty(config))
+    directory = config.storage.path if config.storage and storage_type not in DATABASE_LOGINS else ""
+    scratch_free_bytes = _measure_free_bytes(str(scratch.path))
+    storage_free_bytes = _measure_free_bytes(directory) if directory else 0
     seal = create_seals(config.seals, Metrics())[0]
     report = Report()
     store = SourceStore(scratch, report)
@@ -129,14 +151,28 @@ def _run_steps(
         state.record_count = total = state.backend.count_records()
         state.barrier.unseal(root_key)
         check_store(state, Verdict(), lambda phase, done: options.on_progress(phase, int(done * total), total), True)
-        result = TakeoverResult(document, missing_consents, scratch.measure_bytes(), state.backend.size_bytes())
+        storage_bytes = 2 * state.backend.size_bytes() + SEGMENT_BYTES  # the store, its checkpoint and the journal
+        result = TakeoverResult(
+            report=document,
+            missing_consents=missing_consents,
+            scratch_space=DiskSpace(
+                str(scratch.path.parent), scratch.measure_bytes() + SPARE_BYTES, scratch_free_bytes
+            ),
+            storage_space=DiskSpace(directory, storage_bytes, storage_free_bytes),
+            source_seal=keys.seal.type,
+            target_seal=seal.kind,
+            shares=keys.plan,
+        )
         if options.writes and not missing_consents:
-            runner.run(
-                transfer.fill(
-                    config, ExportedState(_StateView(state, options.on_progress), max(target.index, _INDEX_MIN), 1)
-                )
-            )
+            exported = ExportedState(_StateView(state, options), max(target.index, _INDEX_MIN), 1)
+            asyncio.run(transfer.fill(config, exported))  # its own loop, so that it is canceled before `state` closes
     return result
+
+
+def _measure_free_bytes(directory: str) -> int:
+    """Return the free space of the disk on which a directory is, or would be created."""
+    path = Path(directory).absolute()
+    return shutil.disk_usage(next(ancestor for ancestor in (path, *path.parents) if ancestor.exists())).free
 
 
 def _convert(conversion: Conversion) -> dict[str, Any]:
@@ -160,15 +196,16 @@ def _convert(conversion: Conversion) -> dict[str, Any]:
 class _StateView:
     """A view of the converted state that releases mapped pages and reports progress."""
 
-    def __init__(self, state: ScratchStore, on_progress: ShowProgress) -> None:
+    def __init__(self, state: ScratchStore, options: TakeoverOptions) -> None:
         self._state = state
-        self._on_progress = on_progress
+        self._options = options
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         for count, item in enumerate(self._state.scan()):
             if not count % _PROGRESS_RECORDS:
-                self._on_progress("Writing", count, self._state.record_count)
+                self._options.on_progress("Writing", count, self._state.record_count)
             yield item
+        self._options.on_commit()
 
     def close(self) -> None:
         """Do nothing: the store's owner closes it."""

@@ -11,7 +11,8 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.keys import SourceKeys, SourceSeal, unseal_source
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import SourceInfo, escape_path
-from strongroom_node.takeover.source_config import create_source_seal, load_source_config, read_storage
+from strongroom_node.takeover.source_config import load_source_config, read_storage
+from strongroom_node.takeover.source_seal import create_source_seal
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 from strongroom_node.verification.offline import ShareReader
 
@@ -25,6 +26,7 @@ _ENTERPRISE_PREFIXES: Final = (
     "index/",
     "wal/",
 )
+_MIGRATION_LOCK_KEY: Final = "core/migration"
 _OPENBAO_PREFIXES: Final = ("core/initialize-lock", "core/mounts/", "core/root-key")
 
 
@@ -70,17 +72,19 @@ def _copy_records(
             if keys is None:
                 is_in_core = key.startswith(b"core/")
                 if was_in_core and not is_in_core:
-                    _reject_enterprise(store)
+                    _reject_unsupported(store)
                     keys = unseal_source(store, seal, read_share)
                 was_in_core = is_in_core
-    _reject_enterprise(store)
+    _reject_unsupported(store)
     return keys or unseal_source(store, seal, read_share)
 
 
-def _reject_enterprise(store: SourceStore) -> None:
+def _reject_unsupported(store: SourceStore) -> None:
     for prefix in _ENTERPRISE_PREFIXES:
         if store.has_records(prefix):
             raise TakeoverFailed(f"the source has {prefix} of Vault Enterprise, which is not supported")
+    if store.get(_MIGRATION_LOCK_KEY):
+        raise TakeoverFailed('a storage migration is unfinished: complete it, or run "vault operator migrate -reset"')
 
 
 def _identify_source(store: SourceStore, raft_index: int) -> SourceInfo:

@@ -4,7 +4,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack
 
 import pytest
-from support.takeover.estates import ESTATES
+from support.takeover.estates import ESTATES, LEGACY_ESTATES
 from support.takeover.servers import SOURCES, Source, settle
 
 RUNS = [
@@ -24,9 +24,14 @@ def server(request, tmp_path_factory):
     used = {(str(item.path), fixture) for item in request.session.items for fixture in item.fixturenames}
     with ExitStack() as stack:
         source = Source(name, tmp_path_factory.mktemp(name), stack)
-        source.estates = {
-            key: settle(Future(), build, source)
+        builders = {
+            key: build
             for key, (build, products, root_only) in sorted(ESTATES.items())
             if key in used and source.product in products and not (root_only and source.namespace)
+        }
+        source.estates = {key: settle(Future(), builders[key], source) for key in builders if key in LEGACY_ESTATES}
+        source.upgrade()
+        source.estates |= {
+            key: settle(Future(), builders[key], source) for key in builders if key not in LEGACY_ESTATES
         }
         yield source.restore_reference() if successor == "reference" else source.take_over()

@@ -1,51 +1,20 @@
 """`operator takeover`: exit codes, consent, keys, damaged input, and the storages."""
 
 import asyncio
-import base64
 import io
 import json
 import os
+import re
 import signal
 
 import pytest
-from support.harness.node import Node
 from support.servers.databases.postgres import running_postgres
+from support.takeover.command import assert_unseals, write_files
 from support.takeover.storage import SourceStorage, encode_protobuf, encrypt, list_reasons, pack_snapshot, plan
 
-from strongroom_node.cli.main import run
-from strongroom_node.cli.streams import Streams
-from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.takeover.errors import TakeoverFailed
-from strongroom_storage import process_memory
 
 pytestmark = pytest.mark.integration
-
-
-@pytest.fixture
-def storage():
-    storage = SourceStorage()
-    storage.mount("kv/", "kv").put("a", {"password": "s3cret"})
-    return storage
-
-
-@pytest.fixture
-def command(storage, tmp_path, monkeypatch):
-    monkeypatch.setattr(process_memory, "disable_core_dumps", lambda: None)
-    (tmp_path / "tmp").mkdir()
-
-    def run_command(*flags, keys=None, snapshot=None, old="", stdin=None, new=f'"file" {{ path = "{tmp_path}/data" }}'):
-        (tmp_path / "new.hcl").write_text(f'storage {new}\nlistener "tcp" {{ tls_disable = true }}')
-        (tmp_path / "old").write_bytes(old.encode() or snapshot or pack_snapshot(storage.build_files()))
-        words = [f"-config={tmp_path}/new.hcl", f"-from-{'config' if old else 'snapshot'}={tmp_path}/old", *flags]
-        stdin = stdin or io.BytesIO("\n".join(storage.shares[:2] if keys is None else keys).encode())
-        out, err = io.StringIO(), io.StringIO()
-        code = run(["operator", "takeover", *words], {"TMPDIR": f"{tmp_path}/tmp"}, Streams(stdin, out, err))
-        assert not list((tmp_path / "tmp").iterdir())
-        assert "s3cret" not in out.getvalue() + err.getvalue()
-        assert not any(b"s3cret" in file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
-        return code, out.getvalue(), err.getvalue()
-
-    return run_command
 
 
 def test_storage_is_written_only_with_consent_to_each_omission(command, storage, tmp_path):
@@ -89,33 +58,49 @@ def test_sigterm_deletes_the_temporary_files(command):
         def read(self, size=-1):
             signal.raise_signal(signal.SIGTERM)
 
-    assert command("-yes", stdin=TerminatedInput())[::2] == (1, "The takeover was interrupted.\n")
+    assert command("-yes", stdin=TerminatedInput())[::2] == (1, "The takeover was interrupted. Nothing was written.\n")
 
 
-def test_enterprise_source_is_rejected(storage, tmp_path):
-    storage.put("core/autoloaded-license", {})
-    with pytest.raises(TakeoverFailed, match="Enterprise"):
+@pytest.mark.parametrize(
+    ("key", "value", "message"),
+    [
+        ("core/autoloaded-license", b"x", "Enterprise"),
+        ("core/seal-config", b'{"type":"multiseal"}', "Enterprise"),
+        ("core/migration", b"{}", "storage migration is unfinished"),
+        ("core/seal-config", b'{"type":"awskms"}', "seal migration is unfinished"),
+        ("core/keyring", SourceStorage().records["core/keyring"], "rekey or seal migration is unfinished"),
+        ("core/seal-config", b'{"secret_shares":1,"secret_threshold":2}', "threshold is invalid"),
+        ("core/seal-config", b" " * 70_000, "more than 64 KiB"),
+    ],
+    ids=["license", "multiseal", "storage-migration", "seal-migration", "rekey", "threshold", "size"],
+)
+def test_unsupported_or_unfinished_source_is_rejected(storage, tmp_path, key, value, message):
+    storage.records[key] = value
+    with pytest.raises(TakeoverFailed, match=message):
         plan(storage, tmp_path)
 
 
-async def assert_unseals(storage, tmp_path):
-    node = Node(tmp_path / "data")
-    await node.core.start()
-    try:
-        for share in storage.shares[1:]:
-            await node.core.seal_manager.unseal(UnsealBody(key=share))
-        assert "kv/" in node.core.components.mounts.all()
-    finally:
-        await node.core.stop()
+def test_text_report_groups_omissions_and_names_the_next_steps(command, storage, tmp_path):
+    for number in range(23):
+        storage.put(f"unknown/{number:02}", {})
+    code, out, _ = command("-omit=unknown/00")
+    assert code == 2
+    assert "Omitted (23):\n  the record is not known:\n    unknown/00\n" in out
+    assert "    unknown/19\n    ... and 3 more" in out
+    assert re.search(rf"MB for the new storage in {tmp_path}/data, where .*B are free\n.*without consent \(22\)", out)
+    code, out, _ = command("-yes", *(f"-omit=unknown/{number:02}" for number in range(23)))
+    assert (code, "Unseal it with 2 of the old unseal keys" in out, "sys/takeover/activate" in out) == (0, True, True)
 
 
-def write_files(storage, directory):
-    for key, value in storage.records.items():
-        (directory / key).parent.mkdir(parents=True, exist_ok=True)
-        (directory / key).with_name("_" + key.rpartition("/")[2]).write_text(
-            json.dumps({"Value": base64.b64encode(value).decode()})
-        )
-    return f'storage "file" {{ path = "{directory}" }}\nunknown_setting = 1\n'
+def test_unreadable_source_file_is_rejected_or_needs_consent(command, storage, tmp_path):
+    old = write_files(storage, tmp_path / "files")
+    (tmp_path / "files/_empty").touch()
+    assert command("-yes", old=old)[2].endswith("need consent with -omit:\n  empty\n")
+    (tmp_path / "files/_empty").write_text('{"Value":"AAA')
+    assert "_empty: a record is not valid JSON" in command(old=old)[2]
+    (tmp_path / "files/_empty").unlink()
+    os.mkfifo(tmp_path / "files/_pipe")
+    assert "not a regular file" in command(old=old)[2]
 
 
 def test_shares_of_a_legacy_root_key_unseal_the_result(command, storage, tmp_path):

@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from support.takeover.estates import ESTATES
+from support.takeover.estates import ESTATES, LEGACY_ESTATES
 from support.takeover.servers import SOURCES, Source
 
 from strongroom_node.takeover.errors import FormatInvalid
@@ -27,6 +27,8 @@ function = runpy.run_path(arguments.file)[arguments.function]
 with ExitStack() as stack:
     directory = Path(stack.enter_context(TemporaryDirectory()))
     source = Source(arguments.source, directory, stack)
+    if (arguments.file, arguments.function) not in LEGACY_ESTATES:
+        source.upgrade()
     ESTATES.get((arguments.file, arguments.function), [function])[0](source)
     mounts = source.get("sys/mounts") | source.get("sys/auth")
     source.freeze()

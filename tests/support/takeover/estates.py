@@ -5,13 +5,18 @@ import pytest
 ESTATES = {}
 """By file and name: the function, the products that it needs, and whether it needs the root namespace."""
 
+LEGACY_ESTATES = set()
+"""The estates that Vault 1.1.3 builds if the source is `vault_file`, so that they have old records."""
 
-def estate(build=None, *, products=("vault", "openbao"), root_only=False):
+
+def estate(build=None, *, products=("vault", "openbao"), root_only=False, legacy=False):
     """Turn `build(source)` into a fixture of the same name, whose value is its result. It runs before the backup."""
     if build is None:
-        return lambda function: estate(function, products=products, root_only=root_only)
+        return lambda function: estate(function, products=products, root_only=root_only, legacy=legacy)
     key = build.__code__.co_filename, build.__name__
     ESTATES[key] = build, products, root_only
+    if legacy:
+        LEGACY_ESTATES.add(key)
 
     @pytest.fixture(name=build.__name__)
     def get_result(server):

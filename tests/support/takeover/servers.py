@@ -21,9 +21,10 @@ from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port, stop
 from support.servers.transit_server import running_transit_server
 
-SOURCES = ("vault_raft", "vault_postgresql", "openbao_raft", "openbao_namespace")
-"""Vault 2.0.1 with Shamir; with a transit seal; OpenBao with a static seal; inside a namespace."""
+SOURCES = ("vault_raft", "vault_postgresql", "vault_file", "openbao_raft", "openbao_namespace")
+"""Vault 2.0.1 with Shamir; with a transit seal; 1.19 after 1.1.3; OpenBao with a static seal; inside a namespace."""
 
+STATIC_SEAL = f'seal "static" {{\ncurrent_key_id = "one"\ncurrent_key = "{"11" * 32}"\n}}'
 TIMEOUT_SECONDS = 300
 
 
@@ -105,25 +106,27 @@ class API:
 
 
 class Source(API):
-    """The old server. `stack` owns its processes."""
+    """The old server. `stack` owns its processes. `vault_file` runs Vault 1.1.3 until `upgrade`."""
 
-    def __init__(self, name, directory: Path, stack: ExitStack):
+    def __init__(self, name, directory: Path, stack: ExitStack, storage="", seal=""):
         self.port = free_port()
         super().__init__(f"http://127.0.0.1:{self.port}", name.partition("_")[0])
         self.name, self.directory, self.enter, self._stack = name, directory, stack.enter_context, stack
         self.environment = clean_environment(directory, self.enter(create_offline_environment()))
-        self.program = (
-            find_program("vault", "vault") if self.product == "vault" else Path(sys.executable).with_name("bao")
-        )
-        self.seal = self.storage = self.settings = ""
+        self.program = Path(sys.executable).with_name("bao")
+        if self.product == "vault":
+            self.program = find_program("vault-1.1" if name == "vault_file" else "vault", "vault")
+        self.seal, self.storage, self.settings = seal, storage, ""
         self._tls_port, self._ca = free_port(), trustme.CA()
         self._ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(directory / "tls.pem")
         self._observers = []
         if self.product == "openbao":
-            self.seal = f'seal "static" {{\ncurrent_key_id = "one"\ncurrent_key = "{"11" * 32}"\n}}'
+            self.seal = seal or STATIC_SEAL
             self.settings = "unsafe_allow_api_audit_creation = true"
         elif name == "vault_postgresql":
             self._use_postgresql_and_transit()
+        elif name == "vault_file":
+            self.storage = f'storage "file" {{ path = "{directory}/files" }}'
         self._start("old", self.program, self.storage, self.settings)
         self.keys, self.token = self._initialize()
         if name == "openbao_namespace":
@@ -139,6 +142,23 @@ class Source(API):
         (self.directory / "client.pem").write_text(issued.pem + issued.key_pem)
         other.tls.load_cert_chain(self.directory / "client.pem")
         return other
+
+    def upgrade(self):
+        """Replace Vault 1.1.3 by 1.19. Other sources stay as they are."""
+        if self.name == "vault_file":
+            stop(self._process)
+            self.program = find_program("vault-1.19", "vault")
+            self._start("old", self.program)
+            self._unseal(self.keys)
+
+    def migrate_seal(self, seal):
+        """Migrate from Shamir's seal to another."""
+        stop(self._process)
+        self.seal = seal
+        self._start("old", self.program, self.storage, self.settings)
+        for key in self.keys[:2]:
+            self._root.post("sys/unseal", key=key, migrate=True)
+        retry(lambda: self._root.call("GET", "sys/health"))
 
     def _use_postgresql_and_transit(self):
         database, transit = self.enter(running_postgres()), self.enter(running_transit_server("strongroom"))
@@ -201,11 +221,10 @@ class Source(API):
     def freeze(self):
         """Take the snapshot if the storage is Raft, stop the server, and return the command's flags for the source."""
         flags = [f"-from-config={self.directory}/old.hcl"] if self.seal or self.storage else []
-        if not self.storage:
+        if not self.storage and self._process.poll() is None:
             (self.directory / "backup.snap").write_bytes(self._root.send("GET", "sys/storage/raft/snapshot"))
-            flags.append(f"-from-snapshot={self.directory}/backup.snap")
         stop(self._process)
-        return flags
+        return flags if self.storage else [*flags, f"-from-snapshot={self.directory}/backup.snap"]
 
     def restore_reference(self):
         """Start the old program on the backup."""
@@ -224,10 +243,16 @@ class Source(API):
         self._unseal(self.keys)
         return self._hand_over(self.token, {"omitted": [], "changed": []}, is_reference=True)
 
-    def take_over(self):
-        """Convert the backup with consent to every omission, start Strongroom, restart it on hold, and activate it."""
+    def take_over(self, storage="", seal=None):
+        """Convert the backup with consent to every omission, start Strongroom, restart it on hold, and activate it.
+
+        By default, the new server has Raft storage and the old server's seal.
+        """
         flags = [f"-config={self.directory}/new.hcl", "-format=json", *self.freeze()]
-        self._configure("new", "", f'audit_file_dirs = ["{self.directory}"]\nunsafe_allow_api_audit_creation = true')
+        self.seal = self.seal if seal is None else seal
+        self._configure(
+            "new", storage, f'audit_file_dirs = ["{self.directory}"]\nunsafe_allow_api_audit_creation = true'
+        )
         consents = [f"-omit={entry['path']}" for entry in self._run_command(2, *flags)["omitted"]]
         report = self._run_command(0, *flags, *consents, "-yes")
         self._start("new", BINARY)
@@ -241,12 +266,16 @@ class Source(API):
         root.post("sys/takeover/activate")
         return server
 
-    def _run_command(self, code, *flags):
+    def run_command(self, *flags, keys=None):
+        """Run `operator takeover`, by default with the first two keys."""
         command = [BINARY, "operator", "takeover", *flags]
-        result = subprocess.run(
-            command, input="\n".join(self.keys[:2]), capture_output=True, text=True, env=self.environment, check=False
-        )
+        keys = "\n".join(self.keys[:2] if keys is None else keys)
+        return subprocess.run(command, input=keys, capture_output=True, text=True, env=self.environment, check=False)
+
+    def _run_command(self, code, *flags):
+        result = self.run_command(*flags)
         assert result.returncode == code, result.stderr
+        self.output = result.stdout + result.stderr
         return json.loads(result.stdout)
 
     def _generate_root(self):

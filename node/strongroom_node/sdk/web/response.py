@@ -18,6 +18,10 @@ class WebDisconnected(WebFailed):
     """The server closed the connection without a response. It may have received the request."""
 
 
+class WebTooLarge(WebFailed):
+    """The response exceeds the caller's limit."""
+
+
 @dataclass(frozen=True, slots=True)
 class WebResponse:
     """An HTTP response: status, headers (with lowercase names) and body."""

@@ -14,7 +14,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
-from strongroom_node.sdk.web.response import INSIDE, WebDisconnected, WebFailed, WebResponse, is_public
+from strongroom_node.sdk.web.response import INSIDE, WebDisconnected, WebFailed, WebResponse, WebTooLarge, is_public
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
@@ -120,7 +120,7 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> We
     async for chunk in response.content.iter_chunked(1 << 16):
         body += chunk
         if len(body) > bytes_max:
-            raise WebFailed("the response is too large")
+            raise WebTooLarge("the response is too large")
     headers = {name.lower(): value for name, value in response.headers.items()}
     if "link" in headers:  # servers may send each link in a line of its own (RFC 8288, section 3.5)
         headers["link"] = ", ".join(response.headers.getall("link"))

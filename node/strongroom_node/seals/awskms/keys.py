@@ -58,15 +58,27 @@ class AWSKeyService:
         attacker with write access to the disk could make the node use the attacker's key. The key may differ from the
         configured one, for example after an alias has changed, but it must belong to the same account.
         """
-        if not parse_arn_account(wrapped.key_id) or parse_arn_account(wrapped.key_id) != await self._resolve_account():
-            raise UnwrapFailed("the stored key was wrapped by a key of another AWS account")
+        await self._require_own_account(wrapped.key_id)
         response = await self._call_kms(
             "Decrypt", KeyId=wrapped.key_id, CiphertextBlob=wrapped.ciphertext, EncryptionContext=ENCRYPTION_CONTEXT
         )
         return _require_field(response, "Plaintext", bytes)
 
+    async def decrypt_foreign(self, wrapped: WrappedKey) -> bytes:
+        """Decrypt like `decrypt` what Vault has encrypted: without a context, and possibly without the key's ARN."""
+        key_id = self._settings.key_id
+        if parse_arn_account(wrapped.key_id):
+            key_id = wrapped.key_id
+            await self._require_own_account(key_id)
+        response = await self._call_kms("Decrypt", KeyId=key_id, CiphertextBlob=wrapped.ciphertext)
+        return _require_field(response, "Plaintext", bytes)
+
     async def run(self) -> None:
         """Do nothing: roles are assumed again on demand."""
+
+    async def _require_own_account(self, key_id: str) -> None:
+        if not parse_arn_account(key_id) or parse_arn_account(key_id) != await self._resolve_account():
+            raise UnwrapFailed("the stored key was wrapped by a key of another AWS account")
 
     async def _resolve_account(self) -> str:
         if not self._account:

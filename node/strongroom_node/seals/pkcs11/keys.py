@@ -59,6 +59,12 @@ class HSMKeyService:
         reference = KeyReference.decode(wrapped.key_id)
         return await self._call(lambda session: _decrypt(session, reference, wrapped.ciphertext))
 
+    async def decrypt_foreign(self, label: str, key_id: bytes, ciphertext: bytes) -> bytes:
+        """Decrypt what OpenBao has encrypted with the named key, or else the configured one. It stores no mechanism."""
+        configured = self._settings.key
+        reference = replace(configured, label=label, id=key_id) if label or key_id else configured
+        return await self._call(lambda session: _decrypt(session, reference, ciphertext))
+
     async def run(self) -> None:
         """Do nothing: this service has no background work."""
 
@@ -129,7 +135,7 @@ class HSMKeyService:
         if self._settings.generates_key:  # nodes that start together may each have generated one
             keys = [min(keys, key=lambda key: bytes(key.id))]
         key = _select_key(keys, SealRefused("the token has no key with this key_label and key_id for the mechanism"))
-        mechanism = configured.mechanism or (RSA_OAEP if key.key_type == KeyType.RSA else AES_GCM)
+        mechanism = _choose_mechanism(configured, key)
         reference = replace(configured, mechanism=mechanism)
         if mechanism != RSA_OAEP:  # the private half of a pair may have another label or ID
             reference = replace(reference, id=key.id)
@@ -144,11 +150,16 @@ class HSMKeyService:
 def _decrypt(session: Session, reference: KeyReference, ciphertext: bytes) -> bytes:
     keys = _find_keys(session, reference, ObjectClass.PRIVATE_KEY)
     key = _select_key(keys, UnwrapFailed("the token lacks the key that wrapped the stored key"))
+    reference = replace(reference, mechanism=_choose_mechanism(reference, key))
     split = _get_nonce_bytes(reference.mechanism)
     try:
         return bytes(key.decrypt(ciphertext[split:], **_build_parameters(reference, ciphertext[:split])))
     except _DECRYPTION_ERRORS as error:
         raise UnwrapFailed(f"the stored key was wrapped by another key, or was modified: {_name(error)}") from None
+
+
+def _choose_mechanism(reference: KeyReference, key: Any) -> int:
+    return reference.mechanism or (RSA_OAEP if key.key_type == KeyType.RSA else AES_GCM)
 
 
 def _find_keys(session: Session, reference: KeyReference, rsa_class: ObjectClass) -> list[Any]:

@@ -1,12 +1,16 @@
 """A value as one of Vault's seals has encrypted it."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.fields import ProtobufFields
+
+BLOB_BYTES_MAX: Final = 64 << 10
+"""A blob holds one key or two checksums, and has less than 1 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +34,8 @@ class SealBlob:
 
 def decode_seal_blob(data: bytes) -> SealBlob:
     """Decode a seal's protobuf message. Raises FormatInvalid."""
+    if len(data) > BLOB_BYTES_MAX:
+        raise FormatInvalid("it is too large")
     blob = ProtobufFields(data)
     key_info = blob.message(5)
     return SealBlob(blob.data(1), blob.data(2), key_info.integer(1), key_info.text(3), key_info.data(5))

@@ -5,22 +5,44 @@ import hashlib
 import tarfile
 import zlib
 from collections.abc import Callable, Generator, Iterator
-from typing import IO, BinaryIO, Final
+from typing import IO, BinaryIO, Final, cast
 
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
-from strongroom_node.takeover.formats.protobuf import decode_message, read_varint
+from strongroom_node.takeover.formats.protobuf import read_varint
 
 RECORD_BYTES_MAX: Final = 64 << 20
 """Twice Vault's default limit for a request, which bounds what `max_entry_size` can usefully be."""
 
 _CHUNK_BYTES: Final = 1 << 20
 _SMALL_FILE_BYTES_MAX: Final = 1 << 20
+_BUFFER_BYTES: Final = 64 << 10
+_OVERHEAD_BYTES_MAX: Final = 1 << 20
+"""Everything in the archive that is not a file's content: headers, padding and trailing data."""
+
 _VARINT_BYTES_MAX: Final = 10
+_KEY_TAG: Final = b"\x0a"
+_VALUE_TAG: Final = b"\x12"
+_INVALID_STATE: Final = "its state is not in the format of Vault or OpenBao"
 _META: Final = "meta.json"
 _STATE: Final = "state.bin"
 _CHECKSUMS: Final = "SHA256SUMS"
 _SEALED_CHECKSUMS: Final = "SHA256SUMS.sealed"
+
+
+class _LimitedStream:
+    """Limits what `tarfile` reads, because it loads an extended header of any declared size into memory."""
+
+    def __init__(self, file: gzip.GzipFile) -> None:
+        self._file = file
+        self.allowance = _OVERHEAD_BYTES_MAX
+
+    def read(self, size: int) -> bytes:
+        data = self._file.read(size)
+        self.allowance -= len(data)
+        if self.allowance < 0:
+            raise FormatInvalid("it has data outside its files")
+        return data
 
 
 class SnapshotReader:
@@ -35,16 +57,27 @@ class SnapshotReader:
     def iter_records(self) -> Generator[tuple[bytes, bytes], None, None]:
         """Yield the records in key order, and then verify the checksums. Raises TakeoverFailed."""
         try:
-            with gzip.GzipFile(fileobj=self._file) as plain, tarfile.open(fileobj=plain, mode="r|") as archive:
-                for member in archive:
-                    yield from self._read_member(archive, member)
-                while plain.read(_CHUNK_BYTES):  # gzip verifies its own checksum at the end
+            with gzip.GzipFile(fileobj=self._file) as plain:
+                stream = _LimitedStream(plain)
+                with tarfile.open(fileobj=cast("IO[bytes]", stream), mode="r|", bufsize=_BUFFER_BYTES) as archive:
+                    for member in archive:
+                        stream.allowance += max(member.size, 0)
+                        yield from self._read_member(archive, member)
+                while stream.read(_BUFFER_BYTES):  # gzip verifies its own checksum at the end
                     pass
             self._require_checksums(self._files.get(_CHECKSUMS, b""))
             self.index = JSONFields.decode(self._files[_META]).integer("Index")
         except FormatInvalid as error:
             raise TakeoverFailed(f"the snapshot is damaged: {error}") from error
-        except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, ValueError, RecursionError) as error:
+        except (
+            tarfile.TarError,
+            gzip.BadGzipFile,
+            zlib.error,
+            EOFError,
+            ValueError,
+            LookupError,
+            RecursionError,
+        ) as error:
             raise TakeoverFailed("the snapshot is truncated or damaged, or is not a Raft snapshot") from error
 
     def authenticate(self, unwrap: Callable[[bytes], bytes]) -> None:
@@ -59,7 +92,11 @@ class SnapshotReader:
 
     def _read_member(self, archive: tarfile.TarFile, member: tarfile.TarInfo) -> Iterator[tuple[bytes, bytes]]:
         is_expected = member.name in {_META, _STATE, _CHECKSUMS, _SEALED_CHECKSUMS} - self._digests.keys()
-        content = archive.extractfile(member) if is_expected and member.type == tarfile.REGTYPE else None
+        content = (
+            archive.extractfile(member)
+            if is_expected and member.type == tarfile.REGTYPE and not member.issparse()
+            else None
+        )
         if content is None or (member.name != _STATE and member.size > _SMALL_FILE_BYTES_MAX):
             raise FormatInvalid("it has an unexpected file")
         digest = hashlib.sha256()
@@ -100,10 +137,18 @@ def _parse_state(content: IO[bytes], on_chunk: Callable[[bytes], None]) -> Itera
             raise FormatInvalid(f"a record has more than {RECORD_BYTES_MAX >> 20} MiB")
         if len(buffer) - offset < length:
             fill(length)
-        fields = decode_message(buffer[offset : offset + length])
+        message = buffer[offset : offset + length]
         offset += length
-        key = fields.get(1, (0,))[-1]
-        value = fields.get(2, (b"",))[-1]
-        if offset > len(buffer) or not isinstance(key, bytes) or not isinstance(value, bytes):
-            raise FormatInvalid("its state is not in the format of Vault or OpenBao")
-        yield key, value
+        if offset > len(buffer):
+            raise FormatInvalid(_INVALID_STATE)
+        yield _parse_record(message)
+
+
+def _parse_record(message: bytes) -> tuple[bytes, bytes]:
+    """Parse a key and its value, which is absent if empty. A general decoder would accept millions of fields."""
+    length, start = read_varint(message, 1)
+    end = start + length
+    value_length, value_start = read_varint(message, end + 1) if message[end : end + 1] == _VALUE_TAG else (0, end)
+    if message[:1] != _KEY_TAG or value_start + value_length != len(message):
+        raise FormatInvalid(_INVALID_STATE)
+    return message[start:end], message[value_start:]

@@ -12,6 +12,8 @@ from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_node.storages.mysql import build_address
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.sources.consul import read_consul
+from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
 Records = Generator[tuple[bytes, bytes], None, None]
 StorageReader = Callable[[Mapping[str, Any], Mapping[str, str], Runner], Records]
@@ -21,27 +23,38 @@ _PAGE_ROWS: Final = 64
 """At 1 MiB for a large value, a page stays within the memory limit."""
 
 _QUERY_TIMEOUT_SECONDS: Final = 300.0
+_DEPTH_MAX: Final = 256
+"""Each level holds a file descriptor. A key of more levels would exceed our 500 bytes."""
 
 
 def _read_file(settings: Mapping[str, Any], _environ: Mapping[str, str], _runner: Runner) -> Records:
     """Read the key `a/b` from the file `a/_b`."""
     if not settings.get("path"):
         raise TakeoverFailed('the old storage "file" has no path')
-    pending = [(Path(settings["path"]), b"")]
-    while pending:
-        directory, prefix = pending.pop()
-        children = []
-        with os.scandir(directory) as entries:
+    root = Path(settings["path"])
+    for name in sorted(os.listdir(root), key=lambda name: name != "core"):  # noqa: PTH208 -- only names are needed
+        if name != "lost+found":
+            yield from _read_tree(root / name, b"")
+
+
+def _read_tree(path: Path, prefix: bytes) -> Records:
+    """Read a file, or a directory in the order of the file system, which needs no memory for its entries."""
+    name = os.fsencode(path.name)
+    if path.is_dir():
+        if prefix.count(b"/") >= _DEPTH_MAX:
+            raise TakeoverFailed(f"the source has more than {_DEPTH_MAX} levels of directories: {path}")
+        with os.scandir(path) as entries:
             for entry in entries:
-                name = os.fsencode(entry.name)
-                if entry.is_dir() and (prefix or name != b"lost+found"):
-                    children.append((Path(entry.path), prefix + name + b"/"))
-                elif name.startswith(b"_"):
-                    try:
-                        yield prefix + name[1:], JSONFields.decode(Path(entry.path).read_bytes()).data("Value")
-                    except FormatInvalid as error:
-                        raise TakeoverFailed(f"the source is damaged: {entry.path}: {error}") from error
-        pending += sorted(children, key=lambda child: child[1] == b"core/")
+                yield from _read_tree(path / entry.name, prefix + name + b"/")
+    elif name.startswith(b"_"):
+        if not path.is_file() or path.stat().st_size > RECORD_BYTES_MAX:
+            raise TakeoverFailed(f"the source is damaged: {path} is too large, or is not a regular file")
+        try:
+            # A crash leaves an empty file. It cannot be decrypted, so it is omitted and needs consent.
+            value = JSONFields.decode(path.read_bytes() or b"{}").data("Value")
+        except FormatInvalid as error:
+            raise TakeoverFailed(f"the source is damaged: {path}: {error}") from error
+        yield prefix + name[1:], value
 
 
 def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner: Runner) -> Records:
@@ -80,6 +93,7 @@ def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner
     connection = runner.run(mysql.connect(build_address(settings)))
     try:
         runner.run(connection.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
+        runner.run(connection.execute("SET SESSION wait_timeout = 28800"))  # the key holders may take their time
         runner.run(connection.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"))
         after = b""
         while True:
@@ -93,4 +107,9 @@ def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner
         connection.terminate()
 
 
-READERS: Final[dict[str, StorageReader]] = {"file": _read_file, "mysql": _read_mysql, "postgresql": _read_postgresql}
+READERS: Final[dict[str, StorageReader]] = {
+    "consul": read_consul,
+    "file": _read_file,
+    "mysql": _read_mysql,
+    "postgresql": _read_postgresql,
+}

@@ -1,0 +1,82 @@
+"""The text that `operator takeover` prints: its report, and the next steps."""
+
+from collections.abc import Iterator
+from textwrap import wrap
+from typing import Any, Final
+
+from strongroom_node.cli.progress import format_bytes
+
+PATHS_PER_REASON_MAX: Final = 20
+_LABEL_COLUMNS: Final = 10
+_LINE_COLUMNS: Final = 100
+
+
+def describe_report(report: dict[str, Any]) -> Iterator[str]:
+    """Yield a summary, and then the changed and the omitted paths by reason."""
+    source = report["source"]
+    due = report["due"]
+    product = f"{source['product']} {source['version']}".rstrip()
+    index = f", Raft index {source['raft_index']:,}" if source["raft_index"] else ""
+    yield from _format_row("Source", f"{product}, cluster {source['cluster_name'] or 'without a name'}{index}")
+    yield from _format_row("Newest", source["newest_record"] or "unknown")
+    yield from _format_row("Records", _join_counts(report["records"]))
+    yield from _format_row("Carried", _join_counts(report["items"]))
+    expired = ", ".join(f"{count:,} leases in {path}" for path, count in due["expired_leases"].items())
+    yield from _format_row("Expired", f"{expired}; revoked at activation" if expired else "no leases")
+    yield from _format_row("Rotation", due["next_rotation"] or "none scheduled")
+    yield from _describe_section("Carried, but changed", report["changed"])
+    yield from _describe_section("Omitted", report["omitted"])
+
+
+def describe_plan(result: Any, duration: str) -> Iterator[str]:
+    """Yield what the takeover of a `TakeoverResult` needs, and how to start it."""
+    yield ""
+    yield f"This plan took {duration} and wrote nothing. The takeover takes about as long, plus the writing. It needs:"
+    for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):
+        line = f"  {format_bytes(space.needed_bytes)} for {purpose}"
+        if space.path:
+            warning = ": NOT ENOUGH" if space.needed_bytes > space.free_bytes else ""
+            line += f" in {space.path}, where {format_bytes(space.free_bytes)} are free{warning}"
+        yield line
+    if count := len(result.missing_consents):
+        yield f"Review the omissions, and add -omit=PATH or -omit-file for those without consent ({count:,})."
+    yield "To write the storage, add -yes."
+
+
+def describe_success(result: Any, duration: str) -> Iterator[str]:
+    """Yield the steps that follow the takeover of a `TakeoverResult`."""
+    keys = f"{result.shares.threshold} of the old {'unseal' if result.source_seal == 'shamir' else 'recovery'} keys"
+    if result.target_seal == "shamir":
+        unseal = f"Unseal it with {keys}."
+    elif result.shares.threshold:
+        unseal = f"Its {result.target_seal} seal unseals it. Recovery needs {keys}."
+    else:
+        unseal = f"Its {result.target_seal} seal unseals it. It has no recovery keys."
+    yield ""
+    yield f"Success! The storage was written in {duration}. Next:"
+    yield f"  1. Start the server. {unseal}"
+    yield "  2. Join the other nodes, and test with real clients. On hold, the cluster changes no external system."
+    yield '  3. Unless this is a rehearsal, stop the old cluster for good, and run "write -f sys/takeover/activate".'
+
+
+def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str]:
+    paths_by_reason: dict[str, list[str]] = {}
+    for entry in entries:
+        paths_by_reason.setdefault(entry["reason"], []).append(entry["path"])
+    if entries:
+        yield from ("", f"{title} ({len(entries):,}):")
+    for reason, paths in paths_by_reason.items():
+        yield f"  {reason}:"
+        yield from (f"    {path}" for path in paths[:PATHS_PER_REASON_MAX])
+        if len(paths) > PATHS_PER_REASON_MAX:
+            yield f"    ... and {len(paths) - PATHS_PER_REASON_MAX:,} more, which -format=json lists"
+
+
+def _format_row(label: str, text: str) -> list[str]:
+    first = f"{label}:".ljust(_LABEL_COLUMNS)
+    indent = " " * _LABEL_COLUMNS
+    return wrap(text, _LINE_COLUMNS, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)
+
+
+def _join_counts(counts: dict[str, int]) -> str:
+    return ", ".join(f"{count:,} {name.replace('_', ' ')}" for name, count in counts.items()) or "nothing"
