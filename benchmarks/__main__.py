@@ -30,6 +30,7 @@ PROGRAMS = {
     "stalls": "benchmarks.macro.stalls",
     "storages": "benchmarks.macro.storages",
     "storm": "benchmarks.macro.storm",
+    "takeover": "benchmarks.macro.takeover",
     "templates": "benchmarks.micro.templates",
     "workers": "benchmarks.macro.workers",
     "verify": "benchmarks.macro.verify",
