@@ -65,7 +65,7 @@ class JSONFields:
     def number(self, *names: str) -> float:
         """Return a floating-point number."""
         value = self.raw(*names)
-        return value if type(value) is float else float(self.integer(*names))
+        return value if type(value) is float else float(self._get_int64(names))
 
     def boolean(self, *names: str) -> bool:
         """Return a boolean. Use `has` to distinguish false from absent."""
@@ -82,7 +82,7 @@ class JSONFields:
         """Return a duration in seconds, from a `time.Duration` in nanoseconds or from a string such as `30m0s`."""
         value = self.raw(*names)
         if type(value) is not str:
-            return self.integer(*names) / NANOSECONDS
+            return self._get_int64(names) / NANOSECONDS
         try:
             return parse_duration(value)
         except DurationInvalid:
@@ -152,6 +152,11 @@ class JSONFields:
         if value is None or type(value) is kind:
             return value
         raise self._build_type_error(names)
+
+    def _get_int64(self, names: tuple[str, ...]) -> int:
+        if (value := self.integer(*names)).bit_length() > 64:
+            raise self._build_type_error(names)
+        return value
 
     def _track(self, name: str, value: Any) -> "JSONFields":
         if name not in self._children:
