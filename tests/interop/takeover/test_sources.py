@@ -74,7 +74,7 @@ def test_mysql_with_awskms_becomes_file_with_shamir(mariadb, moto, start_source,
     login = f'username = "{url.username}"\npassword = "{url.password}"\nplaintext_connection_allowed = "true"'
     moto.make_key("alias/old")
     source = start_source(
-        storage=f'storage "mysql" {{\naddress = "{mariadb.address}"\ndatabase = "old_vault"\n{login}\n}}',
+        storage=f'storage "mysql" {{\naddress = "{mariadb.address}"\ntable = "old_vault"\n{login}\n}}',
         seal=format_aws_seal(moto, "alias/old"),
     )
     moto.make_key("alias/old")  # the blobs name the earlier key

@@ -137,6 +137,8 @@ class _ConsulClient:
         except ConsulRequestFailed as error:
             if isinstance(error.__cause__, WebTooLarge):
                 return None
+            if error.status == 400 and not prefix.decode(errors="replace").isprintable():
+                return []  # Consul rejects such a path, so Vault cannot have written it either
             raise
         keys = [] if response is None else _decode(response, list[str])
         if not all(key.encode().startswith(prefix) for key in keys):
