@@ -1,5 +1,6 @@
 """Fixtures every test may use."""
 
+import gc
 import os
 import socket
 import urllib.request
@@ -63,6 +64,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     needed = {name for item in session.items for name in getattr(item, "fixturenames", ())}
     for name in needed & PROGRAMS.keys():
         fetch(name)
+    gc.freeze()  # otherwise every full collection traverses all test modules and items
 
 
 @pytest.fixture(scope="session")

@@ -1,6 +1,8 @@
 """Conventions that no linter checks: sizes, vocabulary, leftovers, the mirror of tests, and links in documents."""
 
 import ast
+import fnmatch
+import os
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -31,10 +33,10 @@ UNTESTED = Path(__file__).with_name("untested.txt")
 
 
 def files(*patterns: str, below: Path = PROJECT) -> Iterator[Path]:
-    for pattern in patterns:
-        for path in sorted(below.rglob(pattern)):
-            if not OUTSIDE.intersection(path.relative_to(PROJECT).parts):
-                yield path
+    for directory, subdirectories, names in os.walk(below):
+        subdirectories[:] = sorted(set(subdirectories) - OUTSIDE)
+        for pattern in patterns:
+            yield from (Path(directory, name) for name in sorted(fnmatch.filter(names, pattern)))
 
 
 def modules() -> Iterator[tuple[str, Path]]:
@@ -112,12 +114,16 @@ def test_no_file_has_a_marker_for_unfinished_work() -> None:
 @pytest.mark.integration
 def test_no_module_imports_pickle() -> None:
     """A pickle from a disk or a wire runs code; there is none, not even in tests."""
+    forbidden = {"pickle", "cPickle", "shelve", "marshal", "dill"}
     violations = []
     for path in files("*.py"):
-        for node in ast.walk(ast.parse(path.read_text())):
+        source = path.read_text()
+        if not any(name in source for name in forbidden):
+            continue
+        for node in ast.walk(ast.parse(source)):
             names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
-            if any(name.split(".")[0] in {"pickle", "cPickle", "shelve", "marshal", "dill"} for name in names):
+            if any(name.split(".")[0] in forbidden for name in names):
                 violations.append(f"{shown(path)}:{node.lineno}")
     assert not violations
 
