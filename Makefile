@@ -222,7 +222,7 @@ spelling: $(READY)
 	@$(BIN)/codespell
 
 .PHONY: ci
-ci: ## Run everything that CI runs, or some stages: ARGS="check ui"
+ci: ## Run what CI runs, some stages (ARGS="check ui"), or the long stages that also gate a release (ARGS=long)
 	@env -u ARGS -u MAKEFLAGS .ci/run $(ARGS)
 
 .PHONY: clean

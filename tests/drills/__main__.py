@@ -78,7 +78,7 @@ def main() -> int:
         "--minutes", type=float, default=math.inf, help="kill-maker: the time limit for injecting faults"
     )
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: the seed of the faults")
-    parser.add_argument("--short", action="store_true", help="the short form that CI runs")
+    parser.add_argument("--short", action="store_true", help="inject only a few faults in each drill")
     parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
     parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="the storage type")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")

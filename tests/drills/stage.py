@@ -108,5 +108,5 @@ class Plan:
 
     run: Callable[[Drill], Awaitable[None]]
     times: int
-    short: int  # the number of faults in CI; 0 skips the drill there
+    short: int  # the number of faults with --short; 0 skips the drill there
     prepare: Callable[[Drill], None] = lambda _drill: None
