@@ -67,7 +67,8 @@ def build_assignment_id(application: Application, grant: AzureRoleGrant) -> str:
     """Derive the ID of a role assignment from the application's random name, so no other assignment can have it."""
     scope, definition = grant.scope.strip("/"), grant.role_id.rpartition("/")[2]
     guid = uuid.uuid5(uuid.NAMESPACE_URL, f"{application.name}/{definition}/{scope}".lower())
-    return f"/{scope}".rstrip("/") + f"{AUTHORIZATION}/roleAssignments/{guid}"
+    derived = f"/{scope}".rstrip("/") + f"{AUTHORIZATION}/roleAssignments/{guid}"
+    return application.imported_assignments.get(derived.lower(), derived)
 
 
 async def create_application(

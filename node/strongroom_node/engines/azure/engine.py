@@ -71,6 +71,8 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     object_id: str = ""
     client_id: str = ""
     principal_id: str = ""
+    imported_assignments: dict[str, str] = {}
+    """The random IDs of the role assignments that Vault created before a takeover, by the IDs that we would derive."""
 
 
 CONFIG: Final = Records("config", Config)

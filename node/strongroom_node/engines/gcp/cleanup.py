@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.gcp import policies
 from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bindings, subtract_bindings
 from strongroom_node.engines.gcp.engine import REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
-from strongroom_node.engines.gcp.records import LEDGERS, ROLESETS, Bindings, Ledger, ManagedAccount
+from strongroom_node.engines.gcp.records import IMPORTED_TAG, LEDGERS, ROLESETS, Bindings, Ledger, ManagedAccount
 from strongroom_node.engines.gcp.resources import parse_resource
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.iam import AccountName, KeyResource, is_not_found
@@ -112,7 +112,7 @@ class _CleanupRun:
                 raise
             self._state = AccountState.MISSING
             return
-        if not ledger.unique_id and ledger.creation_tag in account.description:
+        if not ledger.unique_id and (ledger.creation_tag == IMPORTED_TAG or ledger.creation_tag in account.description):
             self._ledger = replace(ledger, unique_id=account.unique_id)
         elif ledger.unique_id != account.unique_id:
             self._state = AccountState.FOREIGN

@@ -12,6 +12,9 @@ from strongroom_node.sdk.records import ROLES_MAX, Records
 ACCESS_TOKEN: Final = "access_token"
 ACCOUNT_KEY: Final = "service_account_key"
 
+IMPORTED_TAG: Final = "imported"
+"""The `creation_tag` of a roleset's account that Vault created before a takeover. Only its email identifies it."""
+
 Bindings = dict[str, tuple[str, ...]]
 """Sorted IAM roles by resource name."""
 
