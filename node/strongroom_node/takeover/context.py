@@ -35,6 +35,8 @@ class SourceLease:
     data: dict[str, Any] = field(repr=False)
     issue_time: float
     expire_time: float
+    token: str = field(repr=False)
+    """The token that requested the secret, in its stored form."""
 
 
 @dataclass(frozen=True, slots=True)

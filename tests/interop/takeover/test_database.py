@@ -43,7 +43,7 @@ def database(source):
     postgres = source.enter(running_postgres())
     query(postgres, "CREATE ROLE manager LOGIN CREATEROLE PASSWORD 'first'")
     manager = {"user": "manager", "password": "first"}
-    query(postgres, "CREATE ROLE daily LOGIN; CREATE ROLE weekly LOGIN; CREATE ROLE frequent LOGIN", **manager)
+    query(postgres, "CREATE ROLE daily LOGIN; CREATE ROLE weekly LOGIN", **manager)
     source.post("sys/policies/password/db", policy='length = 24\nrule "charset" { charset = "abcdef012345" }')
     source.post("sys/mounts/db", type="database")
     source.post(
@@ -108,3 +108,17 @@ def test_users_are_created_with_the_root_password_that_only_vault_knew(server, d
     credentials = server.get("db/creds/app")
     assert credentials["username"].startswith("old-app-")
     assert can_log_in(database.postgres, credentials)
+
+
+@pytest.mark.parametrize("role", ["app", "gone"])
+def test_lease_renews_while_its_role_exists_and_its_revocation_drops_the_user(server, database, role):
+    lease_id, credentials = database.leases[role]["lease_id"], database.leases[role]["data"]
+    valid_until = list_users(database.postgres)[credentials["username"]][1]
+    if role == "app":
+        assert server.post("sys/leases/renew", lease_id=lease_id, increment="3h")["lease_duration"] == 3 * 3600
+        assert (list_users(database.postgres)[credentials["username"]][1] - valid_until).total_seconds() >= 2 * 3600
+    else:
+        assert server.status("POST", "sys/leases/renew", lease_id=lease_id) >= 400
+    assert can_log_in(database.postgres, credentials)
+    server.post("sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert credentials["username"] not in list_users(database.postgres)

@@ -4,10 +4,17 @@ from importlib import import_module
 from typing import Any, Final
 
 ENGINES: Final[dict[str, str]] = {
+    "aws": "engines.external.aws",
+    "azure": "engines.external.azure",
+    "consul": "engines.external.consul",
     "database": "engines.external.database",
+    "gcp": "engines.external.gcp",
     "identity": "identity.oidc",
+    "kubernetes": "engines.external.kubernetes",
     "kv": "engines.kv",
+    "ldap": "engines.external.ldap",
     "pki": "engines.pki",
+    "rabbitmq": "engines.external.rabbitmq",
     "ssh": "engines.ssh",
     "totp": "engines.totp",
     "transit": "engines.transit",

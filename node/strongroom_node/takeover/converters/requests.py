@@ -13,7 +13,7 @@ from strongroom_node.takeover.errors import Omitted
 def build_request(paths: Iterable[Path], pattern: str, data: Mapping[str, Any]) -> Request:
     """Build a request to the path with this pattern. None is an absent field. Raises Omitted, naming the field."""
     path = next(path for path in paths if path.pattern == pattern)
-    fields = {}
+    fields: dict[str, Any] = {}
     for name, value in data.items():
         if value is None:
             continue

@@ -23,6 +23,7 @@ def read_rotation_times(fields: JSONFields, now: float, *, is_required: bool = F
 
 def read_root_schedule(fields: JSONFields, now: float) -> RootSchedule:
     """Read the fields of automated root rotation, which Vault embeds in a configuration."""
+    fields.ignore("last_vault_rotation", "next_vault_rotation", "rotation_id")  # the state of Vault's rotation manager
     times = read_rotation_times(fields, now)
     if 0 < times.period < root_schedule.PERIOD_SECONDS_MIN:
         raise Omitted(f"its rotation_period is below {root_schedule.PERIOD_SECONDS_MIN} seconds")

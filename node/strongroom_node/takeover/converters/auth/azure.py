@@ -3,18 +3,16 @@
 from functools import partial
 from typing import Any, Final
 
-from msgspec.structs import replace
-
 from strongroom_node.auth.azure import roles
 from strongroom_node.auth.azure.config import RETRIES_MAX
 from strongroom_node.auth.azure.engine import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.cloud.azure.client import find_environment
-from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS, RotatedSecret
-from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
+from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
 from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -52,27 +50,7 @@ def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
     with omit_on_error("its environment is not supported"):
         find_environment(config.environment)
     schedule_root_rotation(mount, item, config.schedule)
-    return _apply_rotation(item, fields, config, now)
-
-
-def _apply_rotation(item: Item, fields: JSONFields, config: Config, now: float) -> Config:
-    """Add what root rotations have stored. Vault switches to a new secret a minute after it has created it."""
-    key_id = fields.text("client_secret_key_id")
-    expires_at = fields.time("root_password_expiration_date")
-    pending = RotatedSecret(
-        key_id=fields.text("new_client_secret_key_id"),
-        expires_at=fields.time("new_client_secret_expiration_date"),
-        previous_secret=config.client_secret,
-        fallback_until=now + AzureRootRotation.overlap_seconds,
-    )
-    fields.ignore("new_client_secret_created")
-    if new_secret := fields.text("new_client_secret"):  # the old cluster may have deleted the previous one by now
-        item.report_change("its pending root rotation is complete: remove the previous client secret in Azure")
-        return replace(config, client_secret=new_secret, rotated=pending)
-    if not key_id:
-        return config
-    rotated = RotatedSecret(key_id=key_id, expires_at=expires_at, previous_secret="", fallback_until=0.0)
-    return replace(config, rotated=rotated)
+    return apply_root_rotation(item, fields, config, now)
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:

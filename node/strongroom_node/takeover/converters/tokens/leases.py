@@ -52,6 +52,7 @@ def _read_lease(mount: SourceMount, item: Item, fields: JSONFields, lease_id: st
         data=fields.raw("data") or {},
         issue_time=fields.time("issue_time"),
         expire_time=fields.time("expire_time"),
+        token=fields.text("client_token"),
     )
     converted = mount.converter.convert_lease(mount, item, source)
     last_renewal = fields.time("last_renewal_time")

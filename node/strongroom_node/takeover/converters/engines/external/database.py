@@ -1,5 +1,6 @@
 """The database engine: connections, roles, static roles and the leases of users."""
 
+from functools import lru_cache
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -7,7 +8,16 @@ from msgspec.structs import replace
 from strongroom_node.engines.database import connections, credentials, roles, root, static_roles
 from strongroom_node.engines.database.address import parse_address
 from strongroom_node.engines.database.plugins import registry
-from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role, StaticRole, build_user_key
+from strongroom_node.engines.database.records import (
+    CONFIGS,
+    CONNECTIONS_MAX,
+    ROLES,
+    STATIC,
+    Config,
+    Role,
+    StaticRole,
+    build_user_key,
+)
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
@@ -87,11 +97,15 @@ def _read_connection(fields: JSONFields, now: float) -> Config:
         return connections.update_connection(None, request)
 
 
-def _find_connection(mount: SourceMount, item: Item, name: str, prefix: str = "") -> Config | None:
-    """Return a connection, or None if it was deleted. If it is omitted, omit the item under the connection's entry."""
+def _is_connection_omitted(mount: SourceMount, name: str) -> bool:
     record = mount.get(f"config/{name}")
-    if record is not None and record.outcome is not Outcome.CARRIED:
-        item.path = f"{prefix}config/{name}"
+    return record is not None and record.outcome is not Outcome.CARRIED
+
+
+def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None:
+    """Return a role's connection, or None if it was deleted. If it is omitted, the role shares its report entry."""
+    if _is_connection_omitted(mount, name):
+        item.path = f"config/{name}"
         raise Omitted("the connection is omitted")
     return CONFIGS.get(mount.view, name)
 
@@ -170,7 +184,9 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     username = lease.internal.text("username")
     if not (db_name and username):
         raise Omitted("it names no user or no connection")
-    config = _find_connection(mount, item, db_name, mount.entry.path)
+    if _is_connection_omitted(mount, db_name):
+        raise Omitted(f"the connection {db_name} is omitted")
+    config = CONFIGS.get(mount.view, db_name)
     internal: dict[str, Any] = {
         "username": username,
         "role": role_name,
@@ -181,9 +197,16 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     if role is None or role.db_name != db_name:
         _validate_statements(config, internal["revocation_statements"])
     if config is not None:
-        internal["hosts"] = [f"{host}:{port}" for host, port in parse_address(config).address.hosts]
+        internal["hosts"] = _list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
     item.tx.at(mount.view).put(build_user_key(db_name, username), lease.id.encode())
     return ConvertedLease(credentials.USER.name, internal, db_name)
+
+
+@lru_cache(maxsize=CONNECTIONS_MAX)
+def _list_hosts(plugin_name: str, url: str, host: str, port: int) -> tuple[str, ...]:
+    """Return a connection's servers. Parsing its URL for each lease would take half of the lease's conversion."""
+    address = parse_address(Config(plugin_name=plugin_name, connection_url=url, host=host, port=port)).address
+    return tuple(f"{name}:{number}" for name, number in address.hosts)
 
 
 CONVERTER: Final = MountConverter(convert, convert_lease)

@@ -34,6 +34,15 @@ def scan_wal(mount: SourceMount) -> Iterator[WALEntry]:
         yield entry
 
 
+def omit_wal(mount: SourceMount, *name_fields: str) -> None:
+    """Omit the entries of interrupted creations and deletions. One of `name_fields` names the object."""
+    for entry in scan_wal(mount):
+        name = entry.data.raw(*name_fields)
+        subject = f"{entry.kind} {name}" if isinstance(name, str) else entry.kind
+        reason = f"an interrupted change ({subject}) is not rolled back, and may have left an object to delete"
+        mount.omit(f"wal/{entry.record.name}", reason, entry.record)
+
+
 class PendingPasswords:
     """The interrupted rotations of one kind, by the name of the role or connection that the field `owner` holds."""
 

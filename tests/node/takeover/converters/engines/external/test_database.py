@@ -1,10 +1,11 @@
 """The converter of the database engine."""
 
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone
 
 import pytest
 from support.harness.node import START
 from support.takeover.storage import SourceStorage, list_reasons, taken_over
+from support.takeover.tokens import format_time, put_lease
 
 from strongroom_node.engines.database.records import CONFIGS, STATIC
 
@@ -12,10 +13,6 @@ pytestmark = pytest.mark.integration
 
 HOUR = 3600 * 10**9
 URL = "postgresql://{{username}}:{{password}}@127.0.0.1:1/app"
-
-
-def format_time(offset, zone=UTC):
-    return datetime.fromtimestamp(START + offset, zone).isoformat()
 
 
 def build_connection(plugin_name="postgresql-database-plugin", **details):
@@ -41,6 +38,13 @@ async def test_unsupported_connections_and_roles_are_omitted_and_legacy_fields_a
     mount.put("config/external", build_connection() | {"plugin_version": "v1.0.0"})
     mount.put("role/of-mssql", {"db_name": "mssql"})
     mount.put("static-role/of-mssql-too", build_static_role("mssql"))
+    for db_name in ("mssql", "mssql", "pg"):
+        put_lease(
+            storage,
+            "db/creds/app",
+            {"secret_type": "creds", "username": f"of-{db_name}", "db_name": db_name, "role": "app"},
+        )
+    put_lease(storage, "db/creds/legacy", {"secret_type": "creds", "username": "old", "role": "legacy"})
     mount.put("role/legacy", {"db_name": "pg", "statements": {"creation_statments": "SELECT 1"}})
     mount.put("role/rsa", {"db_name": "pg", "credential_type": 1})
     mount.put("role/unclosed", {"db_name": "pg", "statements": {"revocation": ["DROP ROLE 'x"]}})
@@ -48,6 +52,9 @@ async def test_unsupported_connections_and_roles_are_omitted_and_legacy_fields_a
     mount.put("static-role/zone", build_static_role(rotation_schedule="CRON_TZ=Asia/Tokyo 0 3 * * *"))
     async with taken_over(storage, tmp_path, hold=True) as node:
         reasons = list_reasons(node.report)
+        leases = reasons.pop("sys/leases/lookup/db/")
+        assert leases == "the connection mssql is omitted (leases that will not be revoked: 2)"
+        assert sorted(node.core.components.router.find("db/").engine.view.list_page("user/pg/")) == ["of-pg", "old"]
         assert reasons.keys() == {
             *(f"db/config/{name}" for name in ("mssql", "iam", "file", "unknown", "external")),
             *("db/roles/rsa", "db/roles/unclosed", "db/static-roles/own", "db/static-roles/zone"),

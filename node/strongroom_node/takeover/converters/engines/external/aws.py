@@ -1,0 +1,107 @@
+"""The AWS engine: roles of every credential type, static roles, and the leases of IAM users and STS sessions."""
+
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.aws import config, roles, sessions, static_roles, users
+from strongroom_node.engines.aws.engine import LEASE, ROLES, ROOT, AWSLeaseConfig, RootConfig
+from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.requests import build_request
+from strongroom_node.takeover.converters.rotation import schedule_rotation
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+_ROOT_TEXTS: Final = (
+    *("access_key", "secret_key", "region", "iam_endpoint", "sts_endpoint", "sts_region", "username_template"),
+)
+_ROLE_TEXTS: Final = ("policy_document", "user_path", "permissions_boundary_arn", "mfa_serial_number", "external_id")
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration, the roles and the static roles."""
+    if record := mount.get("config/root"):
+        with mount.item("config/root", is_essential=True) as item:  # without it, the mount would act as the node
+            ROOT.put(item.tx, "", None, _read_root(item.read_json(record)))
+    if record := mount.get("config/lease"):
+        with mount.item("config/lease", is_essential=True) as item:
+            fields = item.read_json(record)
+            times = AWSLeaseConfig(lease=fields.seconds("Lease"), lease_max=fields.seconds("LeaseMax"))
+            LEASE.put(item.tx, "", None, times)
+    for record in mount.scan("role/"):
+        mount.discard(f"policy/{record.name}")
+        with mount.item(f"roles/{record.name}", "roles") as item:
+            data = _read_role_fields(item.read_json(record))
+            request = build_request(roles.PATHS, "roles/{name}", {"name": record.name, **data})
+            ROLES.put(item.tx, ROLES.key(request), None, roles.build_role(None, request))
+    for record in mount.scan("policy/"):
+        mount.omit(
+            f"roles/{record.name}", "it has the form of Vault before 0.11: write it with credential_type", record
+        )
+    for record in mount.scan("static-roles/"):
+        with mount.item(f"static-roles/{record.name}", "static_roles") as item:
+            _convert_static_role(mount, item, record.name, item.read_json(record))
+    omit_wal(mount, "UserName")
+
+
+def _read_root(fields: JSONFields) -> RootConfig:
+    fields.ignore("identity_token_ttl")  # it has no effect without identity_token_audience
+    data = {
+        **{name: fields.text(name) for name in _ROOT_TEXTS},
+        **{name: fields.texts(name) for name in ("sts_fallback_endpoints", "sts_fallback_regions")},
+        "max_retries": fields.integer("max_retries") if fields.has("max_retries") else None,
+    }
+    with omit_on_error("its keys, endpoints or username_template are not accepted here"):
+        return config.update_root(None, build_request(config.PATHS, "config/root", data))
+
+
+def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
+    fields.ignore("version")
+    credential_types = fields.texts("credential_types")
+    if len(credential_types) != 1 or fields.boolean("prohibit_flexible_cred_path"):
+        raise Omitted("it was written with the fields policy or arn: write it with credential_type")
+    return {
+        "credential_type": credential_types[0],
+        **{name: fields.text(name) for name in _ROLE_TEXTS},
+        **{name: fields.texts(name) for name in ("role_arns", "policy_arns", "iam_groups")},
+        **{name: fields.seconds(name) for name in ("default_sts_ttl", "max_sts_ttl")},
+        **{name: fields.text_map(name) for name in ("iam_tags", "session_tags")},
+    }
+
+
+def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
+    key_record = mount.get(f"static-creds/{name}")
+    key = JSONFields(None) if key_record is None else item.read_json(key_record)
+    fields.ignore("name", "id")
+    data = {"name": name, "username": fields.text("username"), "rotation_period": fields.seconds("rotation_period")}
+    request = build_request(static_roles.PATHS, "static-roles/{name}", data)
+    role = static_roles.build_role(None, request)
+    if any(other.username == role.username for other in static_roles.STATIC_ROLES.all(mount.view).values()):
+        raise Omitted("another static role has the same user, and they would delete each other's keys")
+    now = mount.conversion.now
+    due = key.time("expiration") or now + role.rotation_period  # Vault before 1.19 restarted the period at each unseal
+    role = replace(
+        role,
+        access_key=key.text("access_key"),
+        secret_key=key.text("secret_key"),
+        changed_at=min(due - role.rotation_period, now),
+    )
+    static_roles.STATIC_ROLES.put(item.tx, static_roles.STATIC_ROLES.key(request), None, role)
+    at = role.changed_at + role.rotation_period if role.access_key else now
+    schedule_rotation(mount, item, static_roles.TASK.name, name, at)
+
+
+def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
+    """Convert the lease of an IAM user or of an STS session."""
+    lease.internal.ignore("policy")  # a copy of the role
+    username = lease.internal.text("username")
+    if lease.internal.boolean("is_sts"):
+        return ConvertedLease(sessions.SESSION.name, {})
+    if not username:
+        raise Omitted("it names no user")
+    return ConvertedLease(users.USER.name, {"username": username, "made_at": lease.issue_time})
+
+
+CONVERTER: Final = MountConverter(convert, convert_lease)

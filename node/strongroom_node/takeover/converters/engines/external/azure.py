@@ -1,0 +1,137 @@
+"""The Azure engine: roles, their persistent applications, and the leases of service principals and passwords."""
+
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.engines.azure import applications, credentials, role_fields, roles
+from strongroom_node.engines.azure.credentials import AzureLease
+from strongroom_node.engines.azure.engine import APPLICATIONS, CONFIG, ROLES, Application, Config, Role
+from strongroom_node.sdk.cloud.azure.client import find_environment
+from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
+from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.requests import build_request
+from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+_PASSWORD_SECONDS: Final = 10 * 365 * 86400.0
+"""The lifetime of a leased password, before Vault stored its expiry with the lease."""
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the roles."""
+    if record := mount.get("config"):
+        with mount.item("config", is_essential=True) as item:  # without it, the mount would act as the node
+            config = _read_config(item, item.read_json(record), mount.conversion.now)
+            CONFIG.put(item.tx, "", None, config)
+            schedule_root_rotation(mount, item, config.schedule)
+    for record in mount.scan("roles/"):
+        with mount.item(f"roles/{record.name}", "roles") as item:
+            _convert_role(mount, item, record.name, item.read_json(record))
+    omit_wal(mount, "AppID", "SpID")
+
+
+def _read_config(item: Item, fields: JSONFields, now: float) -> Config:
+    fields.ignore("identity_token_ttl")  # it has no effect without identity_token_audience
+    config = Config(
+        subscription_id=fields.text("subscription_id"),
+        tenant_id=fields.text("tenant_id"),
+        client_id=fields.text("client_id"),
+        client_secret=fields.text("client_secret"),
+        environment=fields.text("environment"),
+        root_password_ttl=fields.seconds("root_password_ttl") or ROOT_PASSWORD_TTL_SECONDS,
+        schedule=read_root_schedule(fields, now),
+    )
+    with omit_on_error("its environment is not supported"):
+        find_environment(config.environment)
+    return apply_root_rotation(item, fields, config, now)
+
+
+def _require_tenant(mount: SourceMount) -> str:
+    """Return the tenant of the mount's applications. Revocation treats "not found" as success only in this tenant."""
+    config = CONFIG.get(mount.view)
+    if config is None or not config.tenant_id:
+        raise Omitted("its tenant is unknown: write tenant_id to the mount's configuration")
+    return config.tenant_id
+
+
+def _convert_role(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
+    is_persistent = fields.boolean("persist_app")
+    object_id = fields.text("application_object_id")
+    data = {
+        "name": name,
+        **{field: fields.raw(field) for field in ("azure_roles", "azure_groups")},
+        **{field: fields.seconds(field) for field in ("ttl", "max_ttl", "explicit_max_ttl")},
+        "application_object_id": "" if is_persistent else object_id,
+        "persist_app": is_persistent,
+        "permanently_delete": fields.boolean("permanently_delete"),
+        "sign_in_audience": fields.text("sign_in_audience"),
+        "tags": fields.texts("tags"),
+    }
+    request = build_request(roles.PATHS, "roles/{name}", data)
+    key = ROLES.key(request)
+    role = replace(role_fields.update_role(Role(), request), client_id=fields.text("application_id"))
+    if is_persistent:
+        object_id = fields.text("managed_application_object_id") or object_id
+        application = _read_application(fields, object_id, _require_tenant(mount), 0.0)
+        application = _adopt_assignments(replace(application, role=key, client_id=role.client_id), role)
+        APPLICATIONS.put(item.tx, application.name, None, application)
+        role = replace(role, application_object_id=object_id, application_name=application.name)
+    ROLES.put(item.tx, key, None, role)
+
+
+def _read_application(fields: JSONFields, object_id: str, tenant_id: str, changed_at: float) -> Application:
+    """Read the application of a role or a lease. Vault gives it no `uniqueName`, so only its IDs locate it."""
+    if not object_id:
+        raise Omitted("it names no application")
+    assignment_ids = fields.texts("role_assignment_ids")
+    group_ids = fields.texts("group_membership_ids")
+    return Application(
+        name=f"imported-{object_id}",
+        tenant_id=tenant_id,
+        changed_at=changed_at,
+        assignment_ids=assignment_ids,
+        group_ids=group_ids,
+        granted_ids=(*assignment_ids, *group_ids),
+        permanently_delete=fields.boolean("permanently_delete"),
+        object_id=object_id,
+        principal_id=fields.text("sp_object_id"),
+    )
+
+
+def _adopt_assignments(application: Application, role: Role) -> Application:
+    """Match Vault's assignments to the role's grants. Otherwise the role's next write would delete them as surplus."""
+    if len(application.assignment_ids) != len(role.azure_roles):
+        raise Omitted("its role assignments do not match its azure_roles")
+    derived_ids = (applications.build_assignment_id(application, grant).lower() for grant in role.azure_roles)
+    return replace(application, imported_assignments=dict(zip(derived_ids, application.assignment_ids, strict=True)))
+
+
+def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
+    """Convert the lease of a service principal, or of a password of an existing application."""
+    fields = lease.internal
+    object_id = fields.text("app_object_id")
+    expires_at = fields.time("key_end_date")
+    converted = AzureLease(
+        role=fields.text("role").lower(),
+        tenant_id=_require_tenant(mount),
+        created_at=lease.issue_time,
+        max_ttl=expires_at - lease.issue_time if expires_at else _PASSWORD_SECONDS,
+        password_name=fields.text("key_id") or object_id,
+        key_id=fields.text("key_id"),
+    )
+    if lease.secret_type == credentials.SERVICE_PRINCIPAL.name:
+        application = _read_application(fields, object_id, converted.tenant_id, lease.issue_time)
+        internal = msgspec.to_builtins(replace(converted, application=application))
+        return ConvertedLease(credentials.SERVICE_PRINCIPAL.name, internal)
+    if not (object_id and converted.key_id):
+        raise Omitted("it names no password")
+    return ConvertedLease(credentials.PASSWORD.name, msgspec.to_builtins(replace(converted, object_id=object_id)))
+
+
+CONVERTER: Final = MountConverter(convert, convert_lease)

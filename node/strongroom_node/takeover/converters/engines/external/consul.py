@@ -1,0 +1,56 @@
+"""The Consul engine."""
+
+from typing import Any, Final
+from uuid import UUID
+
+from strongroom_node.engines.consul import config, credentials, roles
+from strongroom_node.engines.consul.engine import ACCESS
+from strongroom_node.engines.consul.roles import ROLES, Role
+from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.requests import build_request
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the roles."""
+    if record := mount.get("config/access"):
+        with mount.item("config/access", is_essential=True) as item:
+            fields = item.read_json(record)
+            request = build_request(config.PATHS, "config/access", {name: fields.text(name) for name in config.FIELDS})
+            with omit_on_error("its address, scheme or token is not accepted here"):
+                ACCESS.put(item.tx, "", None, config.parse_config(request))
+    for record in mount.scan("policy/"):
+        with mount.item(f"roles/{record.name}", "roles") as item:
+            data = _read_role_fields(item.read_json(record))
+            request = build_request(roles.PATHS, "roles/{name}", {"name": record.name, **data})
+            ROLES.put(item.tx, ROLES.key(request), None, roles.build_role(None, request))
+
+
+def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
+    return {
+        **{name: fields.text(name) for name in ("policy", "token_type", "consul_namespace", "partition")},
+        **{name: fields.texts(name) for name in ("policies", "consul_roles", "service_identities", "node_identities")},
+        "local": fields.boolean("local"),
+        "ttl": fields.seconds("lease"),
+        "max_ttl": fields.seconds("max_ttl"),
+    }
+
+
+def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
+    """Convert the lease of a token. Vault stores its accessor under the name `token`."""
+    if lease.internal.text("version") != "token":
+        raise Omitted("it is a token of the ACL system that Consul 1.11 removed")
+    role_name = lease.internal.text("role")
+    role = ROLES.get(mount.view, role_name) or Role()
+    internal = {
+        "accessor": str(UUID(lease.internal.text("token"))),
+        "role": role_name,
+        "ns": lease.data.get("consul_namespace", role.consul_namespace),  # a renewal drops the response
+        "partition": lease.data.get("partition", role.partition),
+    }
+    return ConvertedLease(credentials.TOKEN.name, internal)
+
+
+CONVERTER: Final = MountConverter(convert, convert_lease)

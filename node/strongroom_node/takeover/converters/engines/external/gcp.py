@@ -1,0 +1,157 @@
+"""The GCP engine: rolesets, static and impersonated accounts, and the leases of keys."""
+
+import hashlib
+import re
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.engines.gcp import impersonation, keys
+from strongroom_node.engines.gcp.bindings import RESOURCES_MAX, canonicalize_bindings, merge_bindings
+from strongroom_node.engines.gcp.records import (
+    ACCESS_TOKEN,
+    ACCOUNT_KEY,
+    CONFIG,
+    IMPERSONATED_ACCOUNTS,
+    IMPORTED_TAG,
+    LEDGERS,
+    ROLESETS,
+    STATIC_ACCOUNTS,
+    Config,
+    ImpersonatedAccount,
+    Ledger,
+    ManagedAccount,
+)
+from strongroom_node.sdk.cloud.gcp.client import EMAIL, parse_key_file
+from strongroom_node.sdk.cloud.gcp.iam import AccountName
+from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.sdk.parsing.encoding import encode_base64
+from strongroom_node.sdk.records import Records
+from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
+from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+_KEY_NAME: Final = re.compile(r"projects/(?P<project>[^/]+)/serviceAccounts/(?P<email>[^/]+)/keys/(?P<id>[^/]+)")
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the accounts. Our storage prefixes are the same as Vault's."""
+    if record := mount.get("config"):
+        with mount.item("config", is_essential=True) as item:  # without it, the mount would act as the node
+            config = _read_config(item.read_json(record), mount.conversion.now)
+            CONFIG.put(item.tx, "", None, config)
+            schedule_root_rotation(mount, item, config.schedule)
+    for records in (ROLESETS, STATIC_ACCOUNTS):
+        for record in mount.scan(records.folder):
+            with mount.item(records.folder + record.name, "roles") as item:
+                _convert_managed_account(item, records, validate_name(record.name), item.read_json(record))
+    for record in mount.scan(IMPERSONATED_ACCOUNTS.folder):
+        with mount.item(IMPERSONATED_ACCOUNTS.folder + record.name, "roles") as item:
+            account = _read_impersonated_account(item.read_json(record))
+            IMPERSONATED_ACCOUNTS.put(item.tx, validate_name(record.name), None, account)
+    omit_wal(mount, "RoleSet", "StaticAccount")
+
+
+def _read_config(fields: JSONFields, now: float) -> Config:
+    fields.ignore("ServiceAccountEmail", "identity_token_ttl")  # they have no effect without identity_token_audience
+    text = fields.text("CredentialsRaw")
+    with omit_on_error("its credentials are not the key file of a service account"):
+        key = parse_key_file(text) if text else None
+    return Config(
+        credentials=key,
+        schedule=read_root_schedule(fields, now),
+        ttl=fields.seconds("TTL"),
+        max_ttl=fields.seconds("MaxTTL"),
+    )
+
+
+def _read_account_name(fields: JSONFields) -> AccountName:
+    email = fields.text("EmailOrId")
+    if not EMAIL.fullmatch(email):
+        raise Omitted("it has no service account's email")
+    return AccountName(fields.text("Project"), email)
+
+
+def _read_impersonated_account(fields: JSONFields) -> ImpersonatedAccount:
+    fields.ignore("Name")
+    name = _read_account_name(fields)
+    ttl = min(float(fields.integer("Ttl")), impersonation.TTL_SECONDS_MAX)
+    return ImpersonatedAccount(
+        project=name.project, email=name.email, token_scopes=fields.texts("TokenScopes"), ttl=ttl
+    )
+
+
+def _convert_managed_account(item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields) -> None:
+    """Store a roleset or static account, and list in its ledger what Vault would delete with it."""
+    fields.ignore("Name", "RawBindings")
+    is_roleset = records is ROLESETS
+    account = _read_managed_account(fields, _read_account_name(fields.object("AccountId") if is_roleset else fields))
+    with omit_on_error("its bindings name a resource that is not supported"):
+        grants = canonicalize_bindings(account.bindings)
+    records.put(item.tx, name, None, account)
+    before = LEDGERS.get(item.tx, account.email)
+    ledger = before or Ledger(project=account.project, email=account.email)
+    key_ids = () if account.token_key is None else (account.token_key.private_key_id,)
+    ledger = replace(
+        ledger,
+        users=(*ledger.users, records.folder + name),
+        creation_tag=IMPORTED_TAG if is_roleset else ledger.creation_tag,
+        grants=merge_bindings([*ledger.grants.items(), *grants.items()]),
+        key_ids=(*ledger.key_ids, *key_ids),
+    )
+    LEDGERS.put(item.tx, account.email, before, ledger)
+
+
+def _read_managed_account(fields: JSONFields, name: AccountName) -> ManagedAccount:
+    bindings = merge_bindings((fields.raw("Bindings") or {}).items())  # the roles are the keys of an object
+    if len(bindings) > RESOURCES_MAX:
+        raise Omitted(f"its bindings name more than {RESOURCES_MAX} resources")
+    secret_type = fields.choice("SecretType", (ACCESS_TOKEN, ACCOUNT_KEY))
+    account = ManagedAccount(secret_type=secret_type, project=name.project, email=name.email, bindings=bindings)
+    if secret_type == ACCOUNT_KEY:
+        return account
+    generator = fields.object("TokenGen")
+    generator.ignore("KeyName")  # the key file has the ID too
+    with omit_on_error("its token key is not the key file of a service account"):
+        key = parse_key_file(generator.data("B64KeyJSON").decode())
+    return replace(account, token_scopes=generator.texts("Scopes"), token_key=key)
+
+
+def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> ConvertedLease:
+    """Convert the lease of a key. As in Vault, it is renewable only while its account's bindings are unchanged."""
+    if lease.secret_type == ACCESS_TOKEN:
+        raise Obsolete  # only Vault before 1.0 leased tokens, which cannot be revoked
+    fields = lease.internal
+    if (key := _KEY_NAME.fullmatch(fields.text("key_name"))) is None:
+        raise Omitted("it names no key")
+    records = ROLESETS if fields.has("role_set") else STATIC_ACCOUNTS
+    name = fields.text("role_set", "static_account")
+    source_digest = fields.text("role_set_bindings", "static_account_bindings")
+    account = records.get(mount.view, name)
+    digest = ""
+    if account is not None and source_digest == _compute_source_digest(mount, records.folder + name):
+        digest = keys.compute_bindings_digest(account)
+    tx = item.tx.at(mount.view)
+    if (ledger := LEDGERS.get(tx, key["email"])) is not None:
+        LEDGERS.put(tx, ledger.email, ledger, replace(ledger, leased_keys=ledger.leased_keys | {key["id"]: lease.id}))
+    converted = keys.KeyLease(
+        record=records.folder + name,
+        project=key["project"],
+        email=key["email"],
+        bindings_digest=digest,
+        requested_at=lease.issue_time,
+        key_id=key["id"],
+    )
+    return ConvertedLease(keys.KEY.name, msgspec.to_builtins(converted))
+
+
+def _compute_source_digest(mount: SourceMount, key: str) -> str:
+    text = JSONFields.decode(mount.require(key).peek()).text("RawBindings")
+    return encode_base64(hashlib.sha256(text.encode()).digest())
+
+
+CONVERTER: Final = MountConverter(convert, convert_lease)
