@@ -7,6 +7,7 @@ from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.connections import ExternalSystems
+from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.links import DescendantAccess, NamespaceLinks
 from strongroom_node.core.mounts.plugins import PluginCatalog
@@ -73,6 +74,7 @@ class Components:
     watchers: WatchRegistry
     usage: NamespaceUsage
     sync: sync_store.SyncStore
+    hold: TakeoverHold
     _node: NodeServices | None
 
     @property
@@ -112,9 +114,9 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
-    secrets = LeasedSecrets(mounts, router)
+    secrets = LeasedSecrets(mounts, router, node.hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
-    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic)
+    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_held)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.request_round)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
@@ -151,6 +153,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         watchers=node.watchers,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
+        hold=node.hold,
         _node=node if namespace.is_root else None,
     )
 
@@ -176,10 +179,11 @@ def _build_engine_services(
         login_work=PoolShare(node.login_work, tokens.namespace.tenant),
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
-        intents=IntentStore(scope, index, tokens, node.now, node.require_primary),
+        intents=IntentStore(scope, index, tokens, node.now, node.require_primary, node.hold.require_no_hold),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
         connections=ExternalSystems(node.metrics, node.now, is_tenant=not tokens.namespace.is_root),
         acl_resolver=acl_resolver,
         namespace=tokens.namespace,
+        hold=node.hold,
     )

@@ -7,7 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import LISTS, Operation
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
@@ -16,6 +19,8 @@ _STATE_KEY: Final = "state"
 _REPORT_PREFIX: Final = "report/"
 _REPORT_CHUNK_BYTES: Final = VALUE_BYTES_MAX // 2
 """A report has an entry for each omission, so it may not fit into one record."""
+
+_READS: Final = frozenset({Operation.READ, Operation.HEAD})
 
 
 class TakeoverState(msgspec.Struct, frozen=True):
@@ -26,6 +31,13 @@ class TakeoverState(msgspec.Struct, frozen=True):
 
 
 _decode_state: Final = msgspec.msgpack.Decoder(TakeoverState).decode
+
+
+def is_rejected_on_hold(engine_type: EngineType, path: Path, operation: Operation) -> bool:
+    """Return whether the hold rejects an operation before its handler runs. See `Path.works_on_hold`."""
+    if operation in LISTS or (operation in _READS and not path.side_effects and path.where is not Where.ACTIVE):
+        return False
+    return engine_type.has_external_systems if path.works_on_hold is None else not path.works_on_hold
 
 
 class TakeoverHold:
@@ -42,6 +54,11 @@ class TakeoverHold:
         """Return whether the cluster waits for its activation. Raises BarrierSealed."""
         state = self.get_state()
         return state is not None and not state.activated_at
+
+    def require_no_hold(self) -> None:
+        """Raise ClusterOnHold while the cluster waits for its activation."""
+        if self.is_held():
+            raise ClusterOnHold
 
     def read_report(self) -> dict[str, Any]:
         """Return the report that the command printed."""

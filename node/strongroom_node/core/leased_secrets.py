@@ -5,11 +5,12 @@ from contextlib import suppress
 
 import structlog
 
+from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, Internal, RequestError, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, Internal, RequestError, SystemUnreachable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -20,9 +21,24 @@ _log = structlog.get_logger("expiration")
 class LeasedSecrets:
     """Dispatches to the engine of a lease or a task, even if its mount has moved."""
 
-    def __init__(self, mounts: MountTable, router: Router) -> None:
+    def __init__(self, mounts: MountTable, router: Router, hold: TakeoverHold) -> None:
         self._mounts = mounts
         self._router = router
+        self._hold = hold
+
+    def is_on_hold(self) -> bool:
+        """Return whether the cluster is on hold after a takeover."""
+        return self._hold.is_held()
+
+    def waits_for_activation(self, lease: Lease) -> bool:
+        """Return whether the hold forbids revoking and renewing a lease. All leases of a mount are treated alike."""
+        mount = self._mounts.get_by_accessor(lease.mount_accessor) if self._hold.is_held() else None
+        if mount is None or lease.is_token:
+            return False
+        try:
+            return self._router.get_route(mount).type.has_external_secrets
+        except RequestError:
+            return True  # its plugin is not installed, and failed attempts would make the lease irrevocable
 
     async def revoke(self, lease: Lease) -> None:
         """Revoke a leased secret through its engine. Raises if that fails."""
@@ -53,10 +69,12 @@ class LeasedSecrets:
                 resolved[1].drop(engine_tx, lease.internal)
 
     async def renew(self, lease: Lease, increment: float) -> Response:
-        """Renew a lease through its engine. Raises BadRequest if it is not renewable."""
+        """Renew a lease through its engine. Raises BadRequest if it is not renewable, or ClusterOnHold."""
         resolved = self._find_secret_type(lease)
         if resolved is None or resolved[1].renew is None:
             raise BadRequest("lease is not renewable")
+        if self.waits_for_activation(lease):
+            raise ClusterOnHold
         route = resolved[0]
         request = _build_request(Operation.RENEW, route, lease)
         request.increment = increment

@@ -5,6 +5,7 @@ from typing import Any, Protocol
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
+from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
@@ -13,6 +14,7 @@ from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import (
     BadRequest,
+    ClusterOnHold,
     CredentialsInvalid,
     Internal,
     InvalidToken,
@@ -235,6 +237,8 @@ class Pipeline:
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
+        if route.has_external_systems or declaration.works_on_hold is False:
+            self._check_hold(request, route, declaration)
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
         response = await self._run_handler(handler, route, request)
@@ -248,6 +252,10 @@ class Pipeline:
         if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
             return response
         return warn_of_ignored_fields(request, declaration, response)
+
+    def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
+        if self._components.hold.is_held() and is_rejected_on_hold(route.type, declaration, request.operation):
+            raise ClusterOnHold
 
     def _recheck_route(self, request: Request, route: Route | None) -> Route:
         """Return the route, rechecked for a write, because a write to a replaced mount could be lost.

@@ -69,10 +69,14 @@ class NodeServices:
         self.counters = ProcessCounters(now, flush_usage, is_enabled=config.tracks_usage)
 
     async def require_primary(self) -> None:
-        """Raise NotActive or WriteFenced unless this node may change external systems: the primary's active node."""
+        """Raise NotActive, WriteFenced or ClusterOnHold unless this node may change external systems.
+
+        Only the primary's active node may, and after a takeover only once the cluster is activated.
+        """
         self.barrier.fence.require_open()
         await self.require_active()
         self.barrier.fence.require_open()
+        self.hold.require_no_hold()
 
     def close(self) -> None:
         """Stop the thread pools."""

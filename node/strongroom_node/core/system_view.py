@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.connections import ExternalSystems
+from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.expiration.intents import IntentStore
@@ -45,6 +46,7 @@ class EngineServices:
     connections: ExternalSystems
     acl_resolver: ACLResolver
     namespace: Namespace
+    hold: TakeoverHold
 
 
 class MountSystemView:
@@ -129,8 +131,12 @@ class MountSystemView:
         return self._services.connections.get_system(self._mount, system)
 
     async def require_active(self) -> None:
-        """Raise NotActive unless this node is confirmed as the active node."""
+        """Raise NotActive unless this node is confirmed as the active node, or ClusterOnHold."""
         await self._services.intents.require_active()
+
+    def require_no_hold(self) -> None:
+        """Raise ClusterOnHold during the hold after a takeover."""
+        self._services.hold.require_no_hold()
 
     async def retry_removals(self, system: str = "") -> None:
         """Retry a system and its irrevocable leases immediately."""

@@ -76,7 +76,8 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
 class IntentStore:
     """Prepares leases before their secrets are created. `now` returns Unix seconds.
 
-    `require_active` raises NotActive unless this node is confirmed as the active node.
+    `require_active` raises NotActive unless this node is confirmed as the active node. `require_no_hold` raises
+    ClusterOnHold during the hold after a takeover.
     """
 
     def __init__(
@@ -86,10 +87,12 @@ class IntentStore:
         tokens: TokenStore,
         now: Callable[[], float],
         require_active: Callable[[], Awaitable[None]],
+        require_no_hold: Callable[[], None],
     ) -> None:
         self.index = index
         self.tokens = tokens
         self.require_active = require_active
+        self.require_no_hold = require_no_hold
         self._scope = scope
         self._now = now
 
@@ -169,6 +172,7 @@ class LeaseIntent:
         """Store the intent before the secret is created."""
         if self._intent_lease is not None:
             raise Internal("the intent has already been started")
+        self._intents.require_no_hold()
         intent_lease = replace(
             self._lease,
             intent=self._pending_creation,

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from strongroom_node.expiration.revocation import LeaseRevoker, SecretRevoker
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease, decode_lease
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min_positive
@@ -45,6 +45,7 @@ class LeaseStore:
         pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self.now = now
+        self.secrets = secrets
         self.removal = LeaseRevoker(index, now, secrets, pause)
         self._index = index
         self._view = scope.view("lease/")
@@ -72,6 +73,10 @@ class LeaseStore:
     def list_page(self, prefix: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List the names one level below a lease ID prefix."""
         return self._view.list_page("id/" + prefix.strip("/"), after, limit)
+
+    def find_first(self, prefix: str) -> Lease | None:
+        """Return the first lease or intent at any depth below a prefix that ends with a slash."""
+        return next((self.get_stored(prefix + name) for name in self._view.walk("id/" + prefix, limit=1)), None)
 
     # --- renewing
 
@@ -150,6 +155,7 @@ class LeaseStore:
         """Revoke a lease now. An unknown lease counts as already revoked.
 
         `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
+        ClusterOnHold is raised even with `force`, which would abandon a secret that was never tried.
         """
         while (running := self.removal.get_running_revocation(lease_id)) is not None:
             # A revocation is already running, and a secret must not be revoked twice concurrently.
@@ -160,6 +166,8 @@ class LeaseStore:
         if lease.is_token:
             await self._tokens.revoke(lease.token)
             return
+        if self.secrets.waits_for_activation(lease):
+            raise ClusterOnHold
         error = (await self.removal.revoke_batch([lease])).get(lease_id)
         if error is not None:
             if not force:

@@ -10,7 +10,7 @@ from strongroom_node.expiration.schedule import compute_retry
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.lease_index.time_slices import CommitPipeline
-from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_node.sdk.errors import ClusterOnHold, SystemUnreachable
 from strongroom_storage.errors import FrameInvalid, InputRefused, StorageError
 from strongroom_storage.transaction import Transaction
 
@@ -34,8 +34,8 @@ HELD_SECONDS: Final = 3600.0
 A node of the first release does not know about held leases, and may be active during an upgrade.
 """
 
-OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError)
-"""The errors that mean an engine's system is unreachable or unresponsive. They do not count as failed attempts."""
+OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError, ClusterOnHold)
+"""The errors that mean an engine's system is unreachable, unresponsive or on hold. They are not failed attempts."""
 
 T = TypeVar("T")
 Results = Mapping[str, Exception | None]
@@ -49,6 +49,12 @@ def is_fatal_error(error: Exception) -> bool:
 
 class SecretRevoker(Protocol):
     """Revocation of leased secrets by the engines that created them."""
+
+    def is_on_hold(self) -> bool:
+        """Return whether the cluster is on hold after a takeover."""
+
+    def waits_for_activation(self, lease: Lease) -> bool:
+        """Return whether the hold forbids revoking a lease."""
 
     async def revoke(self, lease: Lease) -> None:
         """Revoke one secret. If this raises, the lease stays."""
@@ -170,6 +176,8 @@ class LeaseRevoker:
 
     async def _revoke_secrets(self, leases: list[Lease]) -> list[Exception | None]:
         """Revoke the secrets through their engine, and return each one's error, or None on success."""
+        if leases and self._secrets.waits_for_activation(leases[0]):  # a restore has brought the hold back
+            return [ClusterOnHold()] * len(leases)
         if len(leases) > 1:
             try:
                 async with asyncio.timeout(REVOCATION_TIMEOUT_SECONDS):

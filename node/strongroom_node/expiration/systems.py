@@ -102,9 +102,9 @@ class RevocationQueues:
         for start in range(0, len(everything), HOLD_BATCH_SIZE):
             await self._removal.mark_held(everything[start : start + HOLD_BATCH_SIZE])
 
-    def start_workers(self) -> None:
-        """Start a task for every system that has work and no running task."""
-        for name in self._index.view.list_page("held"):
+    def start_workers(self, *, with_held: bool = True) -> None:
+        """Start a task for every system that has queued or, `with_held`, held leases, and no running task."""
+        for name in self._index.view.list_page("held") if with_held else ():
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)

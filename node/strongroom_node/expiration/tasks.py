@@ -40,6 +40,9 @@ TAKEOVER_DELAY_SECONDS: Final = 10.0
 The previous active node may still be finishing a change that it started. See `sdk/tasks.py`.
 """
 
+HOLD_RECHECK_SECONDS: Final = 60.0
+"""How often a namespace with paused work is visited on hold. It bounds the delay if an activation is interrupted."""
+
 RunTask = Callable[[str, str, str], Awaitable[float | None]]
 """Runs a task, given its mount accessor, kind and name. Returns its next due time, or None."""
 
@@ -88,11 +91,18 @@ class TaskRunner:
     """Runs due tasks through their engines. `now` returns Unix seconds, and `monotonic` measures durations."""
 
     def __init__(
-        self, tasks: TaskStore, run: RunTask, now: Callable[[], float], monotonic: Callable[[], float]
+        self,
+        tasks: TaskStore,
+        run: RunTask,
+        now: Callable[[], float],
+        monotonic: Callable[[], float],
+        *,
+        is_on_hold: Callable[[], bool],
     ) -> None:
         self.running = BackgroundTasks()
         self._tasks = tasks
         self._run = run
+        self._is_on_hold = is_on_hold
         self._now = now
         self._busy: Counter[str] = Counter()
         self._monotonic = monotonic
@@ -113,10 +123,13 @@ class TaskRunner:
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, as the transaction sees it; infinity if there is none."""
         first = tx.at(self._tasks.view).walk("when", limit=1)
-        return max(self._find_delay_end(), parse_due_key(first[0])[0]) if first else math.inf
+        earliest = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_delay_end()
+        return max(earliest, parse_due_key(first[0])[0]) if first else math.inf
 
     async def start_due_tasks(self) -> float | None:
-        """Start the due tasks, and return the next due time, or None."""
+        """Start the due tasks, and return the next due time, or None. On hold, all tasks stay due."""
+        if self._is_on_hold():
+            return None
         if self._clock_steps.needs_correction():
             await self._correct_due_times()
             self._clock_steps.mark_corrected()

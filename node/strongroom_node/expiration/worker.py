@@ -12,7 +12,7 @@ import structlog
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.schedule import plan_revocations
 from strongroom_node.expiration.systems import RevocationQueues
-from strongroom_node.expiration.tasks import TaskRunner
+from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS, TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy
 from strongroom_node.lease_index.index import DueEntry, LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
@@ -115,7 +115,9 @@ class ExpirationWorker:
     def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
         """Return when the worker has work next, as the transaction sees it; infinity for never."""
         first = tx.at(self._index.view).walk("due", limit=1)
+        is_waiting = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk("held", limit=1)
         return min(
+            self._now() + HOLD_RECHECK_SECONDS if is_waiting else math.inf,
             parse_due_key(first[0])[0] if first else math.inf,
             self.systems.get_next_probe_time() or math.inf,
             self._tasks.find_next_due(tx) if with_tasks else math.inf,
@@ -146,7 +148,7 @@ class ExpirationWorker:
             if not expired or expired == first:
                 break  # a repeated entry could not even be rescheduled
             first = expired  # the leases of the revoked tokens are now due
-        self.systems.start_workers()
+        self.systems.start_workers(with_held=not self._leases.secrets.is_on_hold())
         times = (
             next_at,
             self.systems.get_next_probe_time(),
@@ -212,7 +214,9 @@ class ExpirationWorker:
                 continue
             if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due.key:
                 stale.append(due)
-            elif not self.systems.try_enqueue(lease) and not await self.systems.enqueue_with_wait(lease):
+            elif self._leases.secrets.waits_for_activation(lease) or not (
+                self.systems.try_enqueue(lease) or await self.systems.enqueue_with_wait(lease)
+            ):
                 held.append(lease)
         await self._delete_stale_entries(stale)
         await self._postpone_corrupt_entries(damaged)

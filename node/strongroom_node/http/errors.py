@@ -39,6 +39,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
 
 _REJECTIONS: Final = (
     sdk.BadRequestAs500,
+    sdk.ClusterOnHold,
     sdk.NamespaceLocked,
     sdk.NoActiveNode,
     sdk.NotInitialized,

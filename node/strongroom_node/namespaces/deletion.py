@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.manager import require_removable
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline
@@ -24,9 +25,16 @@ BATCH_KEYS: Final = 256
 _log = structlog.get_logger("core")
 
 
+def require_deletable(components: Components) -> None:
+    """Raise ClusterOnHold if deleting a namespace during the hold could change an external system."""
+    for mount in components.mounts.all().values():
+        require_removable(components, mount)
+
+
 async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", record: NamespaceRecord) -> bool:
     """Continue a deletion. Return whether it is complete, or must wait for leases that could not be revoked yet."""
     components = runtime.components
+    require_deletable(components)  # a mount may have been added while the deletion was accepted
     leases = components.scope.view("lease/id/")
     if leases.walk(limit=1):
         try:

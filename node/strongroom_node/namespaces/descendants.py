@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from strongroom_node.core.mounts.table import MountTable, build_default_mounts
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY
+from strongroom_node.namespaces.deletion import require_deletable
 from strongroom_node.namespaces.ledger import WorkKind
 from strongroom_node.namespaces.limits import NO_USAGE, Usage
 from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_suffix, validate_name
@@ -250,7 +251,7 @@ class Descendants:
     async def delete(self, name: str, depth: int, *, force: bool) -> bool:
         """Start deleting a child, and wait briefly for completion. Return False if it does not exist.
 
-        `depth` is that of the policy which allows it. Raises BadRequest.
+        `depth` is that of the policy which allows it. Raises BadRequest or ClusterOnHold.
         """
         with self._store.transaction() as tx:
             record = self._store.get_child(self._namespace.id, name, tx)
@@ -266,6 +267,8 @@ class Descendants:
                     f'the namespace "{record.path}" syncs secrets to a cloud: delete its sync destinations with '
                     "purge=true first, or use force to leave the remote secrets in place"
                 )
+            if self._tree.node.hold.is_held():
+                require_deletable(self._tree.open(record.id).components)
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
             self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)
         await tx.commit()

@@ -33,6 +33,9 @@ _HAS_GROWN: Final = Request(Operation.DELETE, "")
 
 _ENGINE_DATA: Final = "logical/"
 
+_ADVANCE_BATCH: Final = 32
+"""Due times that one transaction moves, which takes about a millisecond."""
+
 REVOCATION_RESERVE_BYTES: Final = 1 << 20
 """How far a revocation with `Request.stores_input` may exceed `max_bytes`: enough for about 500 certificates.
 
@@ -181,6 +184,19 @@ class Ledger:
                 if tx.get(key) is not None and self._store.get(namespace_id, tx) is not None:
                     self.set_due(tx, namespace_id, WorkKind(kind), self._now())
             await tx.commit()
+
+    async def advance_due_times(self, seconds: float) -> None:
+        """Make the work due now that is scheduled for the next `seconds`. Its visit computes the time again."""
+        now = self._now()
+        after, end = build_due_key(now, "~"), build_due_key(now + seconds, "~")
+        while keys := [key for key in self._due.walk("", after, _ADVANCE_BATCH) if key < end]:
+            with self._due.transaction() as tx:
+                for key in keys:
+                    namespace_id, _, kind = parse_due_key(key)[1].partition("/")
+                    if tx.get(key) is not None and self._store.get(namespace_id, tx) is not None:
+                        self.set_due(tx, namespace_id, WorkKind(kind), now)
+            await tx.commit()
+            after = keys[-1]
 
     def delete_due(self, tx: Transaction, work: DueWork) -> None:
         """Delete an entry of the due index whose namespace does not exist."""

@@ -35,7 +35,9 @@ class NamespaceRuntime:
         self.components = components = build_components(node, links)
         self.mount_manager = MountManager(components, node.move_statuses)
         self.logins = LoginProcessor(components)
-        self.periodic = PeriodicRunner(components.mounts, components.router.get_route)
+        self.periodic = PeriodicRunner(
+            components.mounts, components.router.get_route, is_on_hold=components.hold.is_held
+        )
         self.guard = None if components.namespace.is_root else TenantGuard(node, lineage)
         self.pipeline = (
             Pipeline(node, components, self.logins, tree.boundary)

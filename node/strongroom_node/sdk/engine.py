@@ -74,6 +74,8 @@ class SecretType:
     drop: Callable[[Transaction, Mapping[str, Any]], None] | None = None
     account_field: str = ""
     """The key of the internal data that names the external account. It is shown if a lease cannot be revoked."""
+    is_local: bool = False
+    """Whether `revoke` changes only the engine's own records, so that it runs during the hold after a takeover."""
 
 
 @renamed_fields(make="create")
@@ -120,3 +122,20 @@ class EngineType:
     It must be idempotent, and leave records that are valid if the mount is restored. A RequestError is logged, and the
     mount is disabled anyway, so its message should name what remains.
     """
+    periodic_on_hold: Callable[[Any], Awaitable[float | None]] | None = None
+    """Replaces `periodic` during the hold after a takeover, and returns when `periodic` next has work.
+
+    It must change no external system and rotate no key. Without it, the mount's periodic work is paused.
+    """
+
+    @property
+    def has_external_secrets(self) -> bool:
+        """Return whether revoking one of this type's leases may change an external system."""
+        return any(secret.revoke is not None and not secret.is_local for secret in self.secrets)
+
+    @property
+    def has_external_systems(self) -> bool:
+        """Return whether this is a secrets engine whose declarations show that it may change an external system."""
+        if self.is_auth or self.built_in_mount_only:
+            return False
+        return self.has_external_secrets or bool(self.connections or self.tasks or self.tear_down)

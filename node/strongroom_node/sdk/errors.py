@@ -126,6 +126,14 @@ class NamespaceLocked(Unavailable):
     """The API of the request's namespace, or of an ancestor, is locked."""
 
 
+class ClusterOnHold(Unavailable):
+    """The request would change an external system, and the cluster is on hold after a takeover."""
+
+    def __init__(self, *messages: str) -> None:
+        reason = "this cluster is on hold after a takeover, and changes no external system"
+        super().__init__(*(messages or (f"{reason} until an operator writes to sys/takeover/activate",)))
+
+
 class NoActiveNode(Unavailable):
     """This node can reach neither an active node nor a quorum, so it did not start to handle the request."""
 

@@ -65,7 +65,7 @@ class Intent(Protocol):
         """Return the lease's expiry in Unix seconds. Revocation follows shortly afterwards."""
 
     async def begin(self, write: Write | None = None) -> None:
-        """Store the intent. On a standby, raise NotActive without any effect."""
+        """Store the intent. Raise NotActive on a standby, or ClusterOnHold, without any effect."""
 
     async def check(self) -> None:
         """Raise Unavailable or NotActive unless the secret may still be created."""

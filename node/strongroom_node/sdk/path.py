@@ -146,6 +146,11 @@ class Path:
     streams: bool = False
     """Whether the request or the response of a path below `sys/` is unbounded in size or duration, so that a worker
     passes the connection to the core process. It must have no placeholder."""
+    works_on_hold: bool | None = None
+    """Whether writes, and reads with `side_effects` or `Where.ACTIVE`, are handled during the hold after a takeover.
+
+    With True, a handler must call `system.require_no_hold` before it stores a step towards an external change. None
+    means False in an engine that `has_external_systems`, and True in any other."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

@@ -207,6 +207,7 @@ class Records(Generic[T]):
         response_fields: Mapping[str, Field] | None = None,
         setting: bool = True,
         watchable: bool = False,
+        works_on_hold: bool | None = None,
     ) -> tuple[Path, ...]:
         """Return the path that lists the names, and the path that reads, writes and deletes a record.
 
@@ -215,11 +216,14 @@ class Records(Generic[T]):
         path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` and `setting`
         are as in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths
         to `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
+        `works_on_hold` is as in `Path`, and is True by default unless the engine has its own `write` or `delete`.
         """
         is_folder = self.folder.endswith("/")
         update = write if decide is None else partial(self._write, decide)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
+        if works_on_hold is None and (write is None or decide is not None) and delete in {None, self.delete}:
+            works_on_hold = True
         one = Path(
             pattern,
             fields=fields,
@@ -231,6 +235,7 @@ class Records(Generic[T]):
             setting=setting and describe is not None,
             rebuild_response=None if decide is None or delete not in {None, self.delete} else self._rebuild_response,
             record=self.locate if watchable else None,
+            works_on_hold=works_on_hold,
             help=help,
         )
         if not is_folder:

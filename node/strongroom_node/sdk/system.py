@@ -89,7 +89,10 @@ class SystemView(Protocol):
         """Return the health tracker of an external system. Do not cache it. See `sdk/connections.py`."""
 
     async def require_active(self) -> None:
-        """Raise NotActive unless this node is confirmed as the active node. Needs one round trip to a quorum."""
+        """Raise NotActive or ClusterOnHold unless this node may change external systems. Needs a quorum round trip."""
+
+    def require_no_hold(self) -> None:
+        """Raise ClusterOnHold during the hold after a takeover. See `Path.works_on_hold`."""
 
     async def retry_removals(self, system: str = "") -> None:
         """Retry a system and its irrevocable leases immediately, after its configuration or a role was written."""

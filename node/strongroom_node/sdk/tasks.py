@@ -17,7 +17,7 @@ within 10 seconds: the external system must close a session that is idle for 5 s
 The next active node starts its tasks only after that time, so a stalled node's change cannot follow theirs.
 
 A task that raises is retried with exponential backoff: after 10, 20, 40 seconds and so on, up to an hour.
-`SystemUnreachable` does not count as an attempt.
+`SystemUnreachable` does not count as an attempt. No task runs during the hold after a takeover.
 """
 
 from collections.abc import Awaitable, Callable

@@ -2,11 +2,12 @@
 
 from collections import Counter
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.lease_index.lease import Lease
-from strongroom_node.sdk.errors import BadRequest, PolicyDenied
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
@@ -81,17 +82,27 @@ async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | N
     """Revoke a lease, synchronously or in the background."""
     lease_id = _parse_lease_id(request)
     if request.get("sync", True):
-        await engine.components.leases.revoke(lease_id)
-        return None
+        with suppress(ClusterOnHold):
+            await engine.components.leases.revoke(lease_id)
+            return None
     await engine.components.leases.schedule_revocation(lease_id)
-    return Response(status=202)
+    return _build_queued_response(engine)
 
 
 async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """Revoke every lease below a prefix."""
-    is_sync = request.get("sync", True)
-    await engine.components.leases.revoke_prefix(_parse_prefix(request), sync=is_sync)
-    return None if is_sync else Response(status=202)
+    prefix = _parse_prefix(request)
+    if request.get("sync", True):
+        with suppress(ClusterOnHold):
+            await engine.components.leases.revoke_prefix(prefix)
+            return None
+    await engine.components.leases.revoke_prefix(prefix, sync=False)
+    return _build_queued_response(engine)
+
+
+def _build_queued_response(engine: "SystemEngine") -> Response:
+    warning = "this cluster is on hold: secrets in external systems are revoked after sys/takeover/activate"
+    return Response(warnings=[warning] if engine.components.hold.is_held() else [], status=202)
 
 
 async def revoke_force(engine: "SystemEngine", request: Request) -> None:

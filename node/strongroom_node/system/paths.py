@@ -107,6 +107,7 @@ def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: 
         create=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
         paths=PATHS if is_root else TENANT_PATHS,
         periodic=trash.erase_expired_mounts,
+        periodic_on_hold=trash.erase_expired_mounts,
         tasks=(sync.TASK,),
         built_in_mount_only=True,
     )

@@ -2,6 +2,9 @@
 
 from typing import TYPE_CHECKING
 
+import structlog
+
+from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path
@@ -12,10 +15,12 @@ from strongroom_node.sdk.treatment import OnSecondary
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
+_log = structlog.get_logger("core")
+
 
 async def read_takeover(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state and the report. Raises NotFound if no takeover created this cluster."""
-    hold = engine.components.node.hold
+    hold = engine.components.hold
     state = hold.get_state()
     if state is None:
         raise NotFound
@@ -30,8 +35,11 @@ async def read_takeover(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
-    """End the hold."""
-    await engine.components.node.hold.activate(engine.components.now())
+    """End the hold, and start the revocations and tasks that have waited in any namespace."""
+    await engine.components.hold.activate(engine.components.now())
+    _log.info("cluster activated after a takeover")
+    engine.components.expiration.wake()
+    await engine.core.namespaces.ledger.advance_due_times(HOLD_RECHECK_SECONDS)
 
 
 PATHS = (

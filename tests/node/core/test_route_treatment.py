@@ -7,6 +7,7 @@ them the route needs. A changed row is a change of behaviour.
 from pathlib import Path
 
 from strongroom_node.auth import registry as auth_registry
+from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import OnSecondary
@@ -18,7 +19,12 @@ def format_rule(rule):
     return "" if rule is None else "+".join(flag.name.lower() for flag in rule)
 
 
-def describe_treatment(mount_path, path):
+def describe_treatment(route, path):
+    held = [
+        operation.value
+        for operation in path.handlers
+        if is_rejected_on_hold(route.type, path, operation) and operation is not Operation.CREATE
+    ]
     assert path.may_exceed_byte_limit == bool(path.frees_storage), f"{path.pattern} must declare frees_storage"
     if OnSecondary.LOCAL in path.on_secondary | (path.on_secondary_write or OnSecondary.DEFAULT):
         assert path.namespace_from is None, f"{path.pattern} would take a DR operation token into a namespace"
@@ -26,34 +32,35 @@ def describe_treatment(mount_path, path):
         "secondary": format_rule(path.on_secondary),
         "secondary_write": format_rule(path.on_secondary_write),
         "namespace_from": path.namespace_from and path.namespace_from.value,
-        "root_only": mount_path == "sys/" and not path.in_namespaces,
+        "root_only": route.mount.path == "sys/" and not path.in_namespaces,
         "describes_caller": path.describes_caller,
         "takes_wrapping_token": path.takes_wrapping_token,
         "frees_storage": path.frees_storage,
         "upload": path.upload,
         "streams": path.streams,
+        "hold_rejects": ",".join(held),
     }
 
 
-def format_row(mount_path, path):
+def format_row(route, path):
     operations = ",".join(operation.value for operation in path.handlers if operation is not Operation.CREATE)
-    treatment = describe_treatment(mount_path, path)
+    treatment = describe_treatment(route, path)
     cells = (name if value is True else f"{name}={value}" for name, value in treatment.items() if value)
-    return " ".join((mount_path + path.pattern, operations, *cells))
+    return " ".join((route.mount.path + path.pattern, operations, *cells))
 
 
 async def list_declarations(node):
-    """Mount every built-in type, and return each declaration with the path of its mount."""
+    """Mount every built-in type, and return each declaration with the route of its mount."""
     for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
         await node.request("update", f"sys/mounts/{name}", type=name)
     for name in auth_registry.BUILTIN:
         await node.request("update", f"sys/auth/{name}", type=name)
     routes = node.core.components.router.iter_routes()
-    return [(route.mount.path, path) for route in routes for path in route.table.paths]
+    return [(route, path) for route in routes for path in route.table.paths]
 
 
 async def test_every_built_in_route_has_its_pinned_treatment(node):
-    rows = {format_row(mount_path, path) for mount_path, path in await list_declarations(node)}
+    rows = {format_row(route, path) for route, path in await list_declarations(node)}
     pinned = {line for line in PINNED.read_text().splitlines() if not line.startswith("#")}
     assert sorted(rows - pinned) == [], f"review these rows, then add them to {PINNED.name}"
     assert sorted(pinned - rows) == [], "these routes are gone, or their treatment has changed"

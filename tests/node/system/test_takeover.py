@@ -10,7 +10,7 @@ from strongroom_storage.entry import VALUE_BYTES_MAX
 async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(node):
     assert isinstance(await node.expect_error("read", "sys/takeover"), NotFound)
     assert isinstance(await node.expect_error("update", "sys/takeover/activate"), BadRequest)
-    assert not node.core.components.node.hold.is_held()
+    assert not node.core.components.hold.is_held()
 
 
 @pytest.mark.integration
@@ -25,12 +25,12 @@ async def test_converted_cluster_is_held_and_returns_the_report_of_the_command(t
 
 async def test_report_may_exceed_the_size_of_a_record(node):
     report = {"omitted": [f"{number:0500}" for number in range(VALUE_BYTES_MAX // 400)]}
-    await node.core.components.node.hold.start(report, node.time)
+    await node.core.components.hold.start(report, node.time)
     assert (await node.request("read", "sys/takeover")).data["omitted"] == report["omitted"]
 
 
 async def test_activation_needs_sudo_in_the_root_namespace_and_can_be_repeated(node):
-    hold = node.core.components.node.hold
+    hold = node.core.components.hold
     await hold.start({}, node.time)
     await node.policy("writer", 'path "sys/takeover/activate" { capabilities = ["update"] }')
     error = await node.expect_error("update", "sys/takeover/activate", await node.token("writer"))

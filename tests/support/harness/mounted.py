@@ -113,6 +113,9 @@ class System:
     async def require_active(self) -> None:
         pass
 
+    def require_no_hold(self) -> None:
+        pass
+
     async def retry_removals(self, system: str = "") -> None:
         self.retried.append(system)
 

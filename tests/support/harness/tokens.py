@@ -46,6 +46,12 @@ class Engines:
     def __init__(self, harness):
         self.harness = harness
 
+    def is_on_hold(self):
+        return False
+
+    def waits_for_activation(self, lease):
+        return False
+
     async def revoke(self, lease):
         await self.harness.revoke_secret(lease)
 
@@ -84,7 +90,7 @@ class TokenHarness:
         self.tokens = TokenStore(self.barrier, self.index, self.clock)
         self.leases = LeaseStore(self.barrier, self.index, self.tokens, self.clock, Engines(self), self.pause)
         self.tasks = TaskStore(self.index, self.clock)
-        runner = TaskRunner(self.tasks, self._run_task, self.clock, self.clock)
+        runner = TaskRunner(self.tasks, self._run_task, self.clock, self.clock, is_on_hold=lambda: False)
         self.worker = ExpirationWorker(self.leases, self.tokens, self.index, runner, self.clock)
 
     async def close(self):
@@ -135,7 +141,7 @@ class TokenHarness:
         """Build the lease of a secret that does not exist yet."""
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
-        intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active)
+        intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active, lambda: None)
         return intents.intend(request, secret, limits, self.require_live, pending_creation, system)
 
     async def lease(self, entry, **more):

@@ -13,5 +13,6 @@ ENGINE = EngineType(
     login_path="login",
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
+    periodic_on_hold=revocation.refresh_crls,
     help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

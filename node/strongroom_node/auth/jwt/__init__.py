@@ -14,5 +14,6 @@ ENGINE = EngineType(
     role_of_login=oidc.resolve_login_role,
     renew_login=login.renew,
     periodic=oidc.run_periodic_cleanup,
+    periodic_on_hold=oidc.run_periodic_cleanup,
     help="A role defines which JWTs are accepted, which claim identifies the user, and which policies are granted.",
 )

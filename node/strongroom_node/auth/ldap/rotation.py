@@ -94,4 +94,11 @@ async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_
     await tx.commit()
 
 
-PATHS = (Path("config/rotate-root", update=rotate_root, help="Rotate the password of binddn to a random one."),)
+PATHS = (
+    Path(
+        "config/rotate-root",
+        update=rotate_root,
+        works_on_hold=False,
+        help="Rotate the password of binddn to a random one.",
+    ),
+)

@@ -10,13 +10,29 @@ import structlog
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.task_backup import back_up_tasks
 from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
 from strongroom_node.sdk.mount import Mount
 
 STATUSES_MAX = 1000
 """The number of recent moves whose status is kept in memory, for all namespaces together."""
 
 _log = structlog.get_logger("core")
+
+
+def require_removable(components: Components, mount: Mount) -> None:
+    """Raise ClusterOnHold if removing a mount during the hold could change an external system, or abandon a lease."""
+    if components.hold.is_held():
+        _require_revocable_leases(components, mount)
+        with suppress(BadRequest):  # its plugin is not installed
+            if components.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down is not None:
+                raise ClusterOnHold
+
+
+def _require_revocable_leases(components: Components, mount: Mount) -> None:
+    if components.hold.is_held():
+        lease = components.leases.find_first(mount.path)
+        if lease is not None and components.secrets.waits_for_activation(lease):
+            raise ClusterOnHold
 
 
 class MountManager:
@@ -43,6 +59,7 @@ class MountManager:
         With `undo_seconds`, the data stays in the trash for that long.
         """
         components = self._components
+        require_removable(components, mount)
         tainted = await self._taint_mount(mount)
         await components.leases.revoke_prefix(mount.path)
         await self.tear_down(mount)
@@ -69,6 +86,7 @@ class MountManager:
         After a crash during the move, the mount stays tainted until the move is repeated.
         """
         components = self._components
+        _require_revocable_leases(components, mount)
         tainted = await self._taint_mount(mount)
         info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
         self._record_status(migration, info)

@@ -27,9 +27,12 @@ _log = structlog.get_logger("core")
 class PeriodicRunner:
     """Runs the `periodic` hook of each mount that declares one. A slow mount does not block the others."""
 
-    def __init__(self, mounts: MountTable, route_of: Callable[[Mount], Route]) -> None:
+    def __init__(
+        self, mounts: MountTable, route_of: Callable[[Mount], Route], *, is_on_hold: Callable[[], bool]
+    ) -> None:
         self._mounts = mounts
         self._route_of = route_of
+        self._is_on_hold = is_on_hold
 
     async def run(self) -> None:
         """Run until canceled. The first round is delayed, so that a newly unsealed node serves requests first."""
@@ -56,8 +59,11 @@ class PeriodicRunner:
             route = self._route_of(mount)
             if route.type.periodic is None:
                 return math.inf
+            hook = route.type.periodic_on_hold if self._is_on_hold() else route.type.periodic
+            if hook is None:
+                return 0.0  # the first round after the activation runs it
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):
-                return await route.type.periodic(route.engine) or 0.0
+                return await hook(route.engine) or 0.0
         except TimeoutError:
             _log.warning("periodic work timed out; resuming in the next round", path=mount.path)
         except Exception as error:  # noqa: BLE001  -- one engine's failure must not affect the others

@@ -40,6 +40,12 @@ class Route:
     table: PathTable
     names: Mapping[int, NamedPath] = field(default_factory=dict)
     """The table's paths that contain a name with several spellings, keyed by `id(path)`."""
+    has_external_systems: bool = field(init=False)
+    """The type's property, which is too slow to compute for each request."""
+
+    def __post_init__(self) -> None:
+        """Precompute `has_external_systems`."""
+        self.has_external_systems = self.type.has_external_systems
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
         """Find the declaration of a path below the mount, and the fields that the path captures."""

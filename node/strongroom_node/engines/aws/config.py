@@ -91,6 +91,7 @@ PATHS = (
         describe=_describe_root,
         write=_write_root,
         setting=False,  # the access key can be written only together with its secret key
+        works_on_hold=True,
         help="Configure the root credentials.",
     ),
     *LEASE.paths(

@@ -27,6 +27,8 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
     async with engine.get_role_lock(name):
         before = ROLES.get(engine.view, name)
         role = update_role(before or Role(), request)
+        if role.persist_app:
+            engine.system.require_no_hold()
         client, subscription_id = (
             engine.get_client(),
             engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
@@ -79,6 +81,8 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
         with engine.view.transaction() as tx:
             role = ROLES.get(tx, name)
             application = APPLICATIONS.get(tx, role.application_name) if role and role.application_name else None
+            if application is not None:
+                engine.system.require_no_hold()
             if role is not None:
                 ROLES.put(tx, name, role, None)
             if role is not None and application is not None:
@@ -139,6 +143,7 @@ PATHS = ROLES.paths(
     write=_write_role,
     delete=_delete_role,
     has_create=True,
+    works_on_hold=True,
     help="Manage roles, which define the Azure roles and groups of service principals, or name an application.",
     list_help="List roles.",
 )

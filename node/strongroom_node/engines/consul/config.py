@@ -93,5 +93,6 @@ PATHS = ACCESS.paths(
     write=_write_config,
     describe=lambda config: {"address": config.address, "scheme": config.scheme},
     setting=False,  # a write replaces the certificates, which a read omits
+    works_on_hold=True,
     help="Configure the connection to Consul.",
 )

@@ -14,6 +14,7 @@ ENGINE = EngineType(
     secrets=(credentials.USER,),
     connections=lambda engine: CONFIGS.names(engine.view),
     periodic=DatabaseEngine.close_idle_sessions,
+    periodic_on_hold=DatabaseEngine.close_idle_sessions,
     help="Applications request a database user and password instead of storing one. The user is deleted "
     "when its lease expires. Static roles rotate the passwords of existing users.",
 )

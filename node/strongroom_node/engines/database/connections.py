@@ -327,6 +327,7 @@ PATHS = (
             "connection_details": Map("The settings of the connection, without secrets."),
             "root_credentials_rotate_statements": StringList("The value of `root_rotation_statements`."),
         },
+        works_on_hold=True,
         help="Configure the connection to a database.",
         list_help="List connections.",
     ),
@@ -334,7 +335,13 @@ PATHS = (
         "reset/{name}",
         update=_reset_connection,
         fields={"name": Text("Name of the connection.", of="config")},
+        works_on_hold=True,
         help="Reset a database connection.",
     ),
-    Path("reload/{plugin_name}", update=_reset_plugin_connections, help="Reset all connections that use a plugin."),
+    Path(
+        "reload/{plugin_name}",
+        update=_reset_plugin_connections,
+        works_on_hold=True,
+        help="Reset all connections that use a plugin.",
+    ),
 )

@@ -131,6 +131,7 @@ PATHS = ROLES.paths(
     describe=describe_role,
     write=_write,
     has_create=True,
+    works_on_hold=True,
     help="Manage roles for dynamic credentials.",
     list_help="List roles.",
 )

@@ -99,6 +99,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
         skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)
         begins = is_new and not (may_skip and skips)
+        if begins:
+            engine.system.require_no_hold()
         if is_new:
             account = Account(username=role.username, password="" if begins else request.get("password", ""))
             other = Account(username=role.second_username) if role.second_username else None
@@ -226,6 +228,7 @@ PATHS = (
         delete=_delete,
         has_create=True,
         watchable=True,
+        works_on_hold=True,
         help="Manage static roles, whose passwords are rotated automatically.",
         list_help="List static roles.",
     ),

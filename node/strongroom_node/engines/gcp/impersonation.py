@@ -90,6 +90,7 @@ PATHS = (
         response_fields={"service_account_project": Text("Project of the service account.")},
         write=_write_account,
         has_create=True,
+        works_on_hold=True,
         help="Manage impersonated accounts, which issue access tokens without a key.",
         list_help="List impersonated accounts.",
     ),

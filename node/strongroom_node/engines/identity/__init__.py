@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa
 from strongroom_node.engines.identity.engine import FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
-from strongroom_node.engines.identity.oidc import run_periodic_work
+from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
@@ -38,6 +38,7 @@ def declare_identity_engine(
         create=lambda context: IdentityEngine(context, store, mount_of, auth_types, find_vault_grant),
         paths=PATHS,
         periodic=run_periodic_work,
+        periodic_on_hold=run_periodic_cleanup,
         built_in_mount_only=True,
         help="A login creates an entity with an alias. Operators assign names, metadata and policies to "
         "entities and groups.",

@@ -55,6 +55,7 @@ PATHS = (
         describe=_describe_config,
         write=_write,
         delete=CONFIG.delete,
+        works_on_hold=True,
         help="Configure the connection to the Kubernetes API.",
     ),
     Path(

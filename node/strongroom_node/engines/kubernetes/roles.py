@@ -132,6 +132,7 @@ PATHS = ROLES.paths(
     describe=_describe_role,
     write=_write,
     has_create=True,
+    works_on_hold=True,
     help="Manage roles, which determine the namespaces and permissions of tokens.",
     list_help="List roles.",
 )

@@ -212,5 +212,6 @@ PATHS = CONFIG.paths(
         "rotation_policy": Text("Always empty."),
         "last_bind_password_rotation": Text("When `bindpass` was last rotated."),
     },
+    works_on_hold=True,
     help="Configure the connection to the directory.",
 )

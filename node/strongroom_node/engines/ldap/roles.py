@@ -70,6 +70,7 @@ PATHS = with_folders(
         describe=msgspec.structs.asdict,
         write=_write,
         has_create=True,
+        works_on_hold=True,
         help="Manage roles, which create an account for each lease.",
         list_help="List roles.",
     ),

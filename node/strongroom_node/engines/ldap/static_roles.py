@@ -62,6 +62,8 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
 
 async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, skips_rotation: bool) -> None:
     """Store a new role and set its first password. If the directory rejects that, the role is deleted again."""
+    if not skips_rotation:
+        engine.system.require_no_hold()
     engine.system.connection().require()
     dn = await find_managed_account(engine, role.username, role.dn)
     changed_at = engine.system.now() if skips_rotation else 0.0
@@ -160,6 +162,7 @@ PATHS = (
             has_create=True,
             watchable=True,
             response_fields=_LAST_ROTATION,
+            works_on_hold=True,
             help="Manage static roles, whose passwords are rotated automatically.",
             list_help="List static roles.",
         ),

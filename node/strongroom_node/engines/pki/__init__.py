@@ -32,6 +32,12 @@ async def run_periodic_work(engine: PKIEngine) -> float:
     return min(await refresh_crls(engine), await tidy.run_periodic_tidy(engine), await delete_due_records(engine))
 
 
+async def run_periodic_work_on_hold(engine: PKIEngine) -> None:
+    """Run the periodic work except the tidy. A CRL that expires would make clients reject valid certificates."""
+    await refresh_crls(engine)
+    await delete_due_records(engine)
+
+
 ENGINE = EngineType(
     name="pki",
     summary="Issues certificates.",
@@ -56,6 +62,7 @@ ENGINE = EngineType(
     ),
     secrets=(revoke.LEASE,),
     periodic=run_periodic_work,
+    periodic_on_hold=run_periodic_work_on_hold,
     help="Generate or import a CA, and write a role that defines what may be issued. Then call `issue` "
     "for a private key with its certificate, or `sign` to sign a CSR.",
 )

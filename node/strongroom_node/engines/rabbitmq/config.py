@@ -145,6 +145,7 @@ PATHS = (
             "username_template": Text("Template for generated usernames."),
         },
         update=_write_connection,
+        works_on_hold=True,
         help="Configure the connection to RabbitMQ.",
     ),
     *LEASE.paths(

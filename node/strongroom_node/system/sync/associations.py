@@ -203,11 +203,13 @@ async def _await_delivery(components: Components, key: str, secret_id: str, befo
         removed = replace(before, status=SyncStatus.UNSYNCED, error="", updated=components.now())
         return components.sync.get_association(key, secret_id) or removed
 
-    await wait_for_task(components.sync, lambda: get_current().status is not SyncStatus.PENDING)
+    await wait_for_task(components, lambda: get_current().status is not SyncStatus.PENDING)
     association = get_current()
     warnings = [association.error] if association.error else []
     if association.status is SyncStatus.PENDING and components.sync.get_config().disabled:
         warnings.append('sync is disabled in sys/sync/config; the change stays queued until "sync resume"')
+    if association.status is SyncStatus.PENDING and components.hold.is_held():
+        warnings.append("this cluster is on hold; the change stays queued until sys/takeover/activate")
     return _build_response(key, _describe_association(components, association), warnings)
 
 

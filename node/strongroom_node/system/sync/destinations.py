@@ -224,7 +224,7 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
         else:
             store.delete_destination(tx, key)
     await tx.commit()
-    await wait_for_task(store, lambda: store.get_destination(key) is None, runs_while_paused=is_abandoned)
+    await wait_for_task(engine.components, lambda: store.get_destination(key) is None, runs_while_paused=is_abandoned)
     if (destination := store.get_destination(key)) is None:
         await engine.sync_clients.evict(key)
         return None

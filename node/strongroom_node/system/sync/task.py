@@ -5,6 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from strongroom_node.core.components import Components
 from strongroom_node.expiration.clock_steps import STEP_SECONDS_MIN
 from strongroom_node.sync.store import BATCH_SIZE, SyncStore, compute_digest
 from strongroom_node.system.sync.delivery import Delivery, DestinationSession
@@ -83,8 +84,13 @@ async def _finish_purge(engine: "SystemEngine", key: str) -> None:
     await engine.sync_clients.evict(key)
 
 
-async def wait_for_task(store: SyncStore, is_done: Callable[[], bool], *, runs_while_paused: bool = False) -> None:
+async def wait_for_task(
+    components: Components, is_done: Callable[[], bool], *, runs_while_paused: bool = False
+) -> None:
     """Wait until a condition on the store holds, sync is paused, or `RESPONSE_WAIT_SECONDS` have passed."""
+    if components.hold.is_held():
+        return
+    store = components.sync
     with suppress(TimeoutError):
         async with asyncio.timeout(RESPONSE_WAIT_SECONDS):
             while not is_done() and (runs_while_paused or not store.get_config().disabled):  # noqa: ASYNC110 -- reads the store

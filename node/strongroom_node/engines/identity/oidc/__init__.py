@@ -32,6 +32,11 @@ PATHS = (
 async def run_periodic_work(engine: IdentityEngine) -> float:
     """Run the periodic work: rotate keys that are due and delete expired grants. Return when more is due."""
     await keyring.rotate_due_keys(engine)
+    return await run_periodic_cleanup(engine)
+
+
+async def run_periodic_cleanup(engine: IdentityEngine) -> float:
+    """Delete expired grants. Return when the next one expires or a key is due."""
     await grants.delete_expired_grants(engine)
     view = engine.store.oidc
     rotations = [int(first.partition("/")[0], 16) for first in view.walk(DUE, limit=1)]

@@ -299,7 +299,7 @@ async def revoke_lease(engine: PKIEngine, request: Request) -> Response | None:
     return None
 
 
-LEASE: Final = SecretType("pki", revoke=revoke_lease)
+LEASE: Final = SecretType("pki", revoke=revoke_lease, is_local=True)
 
 _FIELDS: Final[dict[str, Field]] = {
     "serial_number": Text("Serial number of a stored certificate."),

@@ -163,6 +163,7 @@ PATHS = (
         "config/rotate-root",
         update=_rotate_root,
         where=Where.ACTIVE,
+        works_on_hold=False,
         help="Replace the configured access key with one that only this cluster knows.",
     ),
 )

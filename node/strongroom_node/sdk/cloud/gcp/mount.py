@@ -247,5 +247,6 @@ ROTATE_ROOT: Final = Path(
     update=_rotate_root,
     where=Where.ACTIVE,
     response_fields={"private_key_id": Text("ID of the new key.")},
+    works_on_hold=False,
     help="Replace the configured key with one that only this cluster knows.",
 )

@@ -1,0 +1,24 @@
+"""On hold after a takeover, no path, task or revocation of this engine changes GCP."""
+
+from support.fakes.gcp.discovery import PROJECT
+from support.fakes.gcp.mounts import PROJECT_NAME, SCOPE, format_bindings
+from support.harness.hold import activate, try_everything_on_hold
+
+
+async def test_gcp_is_unchanged_until_the_activation(node, gcp, app):
+    keys = {"secret_type": "service_account_key", "bindings": format_bindings({PROJECT_NAME: ["roles/viewer"]})}
+    bodies = {
+        "roleset/app": {"project": PROJECT, **keys},
+        "static-account/app": {"service_account_email": app.email, **keys},
+        "impersonated-account/app": {"service_account_email": app.email, "token_scopes": SCOPE},
+        "config": {"rotation_period": "24h"},
+    }
+    for path, body in bodies.items():
+        await node.request("update", f"gcp/{path}", **body)
+    lease = await node.request("read", "gcp/static-account/app/key")
+    gcp.requests.clear()
+    rejected = await try_everything_on_hold(node, "gcp/", [lease], bodies)
+    assert [str(request) for request in gcp.requests if request.method != "GET" and request.path != "/token"] == []
+    assert not {"config", "impersonated-account/app"} & {path for path, _ in rejected}
+    await activate(node)
+    assert not app.keys

@@ -1,0 +1,13 @@
+"""On hold after a takeover, no path, task or revocation of this engine changes RabbitMQ."""
+
+from support.harness.hold import activate, try_everything_on_hold
+
+
+async def test_rabbitmq_is_unchanged_until_the_activation(node, rabbitmq):
+    await node.request("update", "rabbitmq/roles/app", tags="management")
+    lease = await node.request("read", "rabbitmq/creds/app")
+    rabbitmq.changes.clear()
+    rejected = await try_everything_on_hold(node, "rabbitmq/", [lease], {"config/connection": rabbitmq.connection})
+    assert (rabbitmq.changes, rejected) == ([], {("creds/app", "read")})
+    await activate(node)
+    assert lease.data["username"] not in rabbitmq.users
