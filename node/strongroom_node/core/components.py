@@ -25,6 +25,7 @@ from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
+from strongroom_node.identity.carried_lockouts import CarriedLockouts
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import LeaseIndex
@@ -62,6 +63,7 @@ class Components:
     identity: IdentityStore
     acl_resolver: ACLResolver
     lockout: UserLockout
+    carried_lockouts: CarriedLockouts
     tokens: TokenStore
     secrets: LeasedSecrets
     leases: LeaseStore
@@ -141,6 +143,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         identity=identity,
         acl_resolver=acl_resolver,
         lockout=UserLockout(now, node.lockouts, namespace.id),
+        carried_lockouts=node.carried_lockouts,
         tokens=tokens,
         secrets=secrets,
         leases=leases,

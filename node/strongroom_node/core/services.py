@@ -12,6 +12,7 @@ from strongroom_node.core.mounts.plugins import find_installed_plugins
 from strongroom_node.core.mounts.router import PathTables
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
+from strongroom_node.identity.carried_lockouts import CarriedLockouts
 from strongroom_node.identity.lockout import LockoutTables
 from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
 from strongroom_node.lease_index.time_slices import Pacer
@@ -63,6 +64,7 @@ class NodeServices:
         self.move_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
         self.lease_pacer = Pacer()
         self.lockouts = LockoutTables(config.user_lockout)
+        self.carried_lockouts = CarriedLockouts(barrier)
         self.policy_budgets = PolicyCacheBudgets()
         self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self.watchers = WatchRegistry()

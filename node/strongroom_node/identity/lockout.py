@@ -46,6 +46,15 @@ class LockoutRule:
         )
 
 
+def resolve_rule(server: Mapping[str, Any], mount: Mount) -> LockoutRule:
+    """Return a mount's lockout settings. Its own take precedence over the server's for its type, then for "all"."""
+    rule = LockoutRule()
+    for overrides in (server.get("all"), server.get(mount.type), mount.config.user_lockout):
+        if overrides:
+            rule = rule.with_overrides(overrides)
+    return rule
+
+
 def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
     """Return a mount's own lockout settings as Vault does: numbers, with 0 where the server's value applies."""
     if not stored:
@@ -147,16 +156,12 @@ class UserLockout:
         self._tables.server = server
 
     def get_rule(self, mount: Mount) -> LockoutRule:
-        """Return a mount's lockout settings. Its own take precedence over those of its type, then those for "all"."""
-        rule = LockoutRule()
-        for overrides in (self.server.get("all"), self.server.get(mount.type), mount.config.user_lockout):
-            if overrides:
-                rule = rule.with_overrides(overrides)
-        return rule
+        """Return a mount's lockout settings."""
+        return resolve_rule(self.server, mount)
 
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
-        user = _build_user_key(mount.accessor, alias)
+        user = build_user_key(mount.accessor, alias)
         until = self._locked.get_users(self._namespace_id).get(user)
         if until is None:
             return
@@ -175,7 +180,7 @@ class UserLockout:
         rule = self.get_rule(mount)
         if rule.disabled:
             return
-        now, user = self._now(), _build_user_key(mount.accessor, alias)
+        now, user = self._now(), build_user_key(mount.accessor, alias)
         failures = count_failure(rule, self._failures.pop(self._namespace_id, user), now)
         if failures.count >= rule.threshold:
             self._lock_user(user, now + rule.duration, now)
@@ -185,12 +190,12 @@ class UserLockout:
     def record_success(self, mount: Mount, alias: str) -> None:
         """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
         self.check(mount, alias)
-        self._failures.pop(self._namespace_id, _build_user_key(mount.accessor, alias))
+        self._failures.pop(self._namespace_id, build_user_key(mount.accessor, alias))
 
     def unlock(self, accessor: str, alias: str) -> None:
         """Clear a user's lockout and failure counter."""
-        self._locked.pop(self._namespace_id, _build_user_key(accessor, alias))
-        self._failures.pop(self._namespace_id, _build_user_key(accessor, alias))
+        self._locked.pop(self._namespace_id, build_user_key(accessor, alias))
+        self._failures.pop(self._namespace_id, build_user_key(accessor, alias))
 
     def list_namespace_ids(self) -> list[str]:
         """Return the IDs of all namespaces that may have locked-out users."""
@@ -218,7 +223,7 @@ class UserLockout:
         locked.put(namespace_id, user, until)
 
 
-def _build_user_key(accessor: str, alias: str) -> User:
+def build_user_key(accessor: str, alias: str) -> User:
     """Normalize the alias, so that variants that a directory treats as one name share one failure counter."""
     return accessor, strip_accents(fold_case(alias))
 

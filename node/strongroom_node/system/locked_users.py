@@ -43,7 +43,10 @@ def _describe_namespace(components: Components, namespace: Namespace, accessor_f
 
 async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     """Unlock a user."""
-    engine.components.lockout.unlock(request.get("mount_accessor"), request.get("alias_identifier"))
+    components = engine.components
+    accessor, alias = request.get("mount_accessor"), request.get("alias_identifier")
+    await components.carried_lockouts.delete(components.namespace.id, accessor, alias)
+    components.lockout.unlock(accessor, alias)
 
 
 PATHS = allow_in_namespaces(

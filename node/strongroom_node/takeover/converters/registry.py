@@ -50,6 +50,7 @@ STEPS: Final = (
     "identity.mfa:discard_unused_seeds",
     "core.mounts:convert_mounts",
     "core.quotas:convert_quotas",
+    "core.lockouts:convert_lockouts",
     "tokens.step:convert_tokens",
     "core.unconverted:omit_unconverted_tables",
     "core.leftovers:omit_unsupported_tables",

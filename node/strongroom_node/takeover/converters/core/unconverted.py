@@ -5,4 +5,3 @@ from strongroom_node.takeover.context import SourceNamespace
 
 def omit_unconverted_tables(namespace: SourceNamespace) -> None:
     """Omit these tables, so that the report has one entry for each."""
-    namespace.omit("sys/locked-users", "lockouts are not carried", "core/login/")

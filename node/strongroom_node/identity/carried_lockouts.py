@@ -1,0 +1,79 @@
+"""The lockouts that `operator takeover` carried. They are stored, because no node saw the failed logins."""
+
+import hashlib
+from typing import Final
+
+import msgspec
+
+from strongroom_node.identity.lockout import LockoutTables, User, build_user_key
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.transaction import Transaction
+
+_PREFIX: Final = "core/takeover/lockouts/"
+_PAGE_SIZE: Final = 256
+
+
+class CarriedLockout(msgspec.Struct, frozen=True):
+    """A user's lockout, which expires at `until`, in Unix seconds."""
+
+    namespace_id: str
+    accessor: str
+    alias: str
+    until: float
+
+
+_decode_lockout: Final = msgspec.msgpack.Decoder(CarriedLockout).decode
+
+
+class CarriedLockouts:
+    """The stored lockouts of all namespaces."""
+
+    def __init__(self, barrier: Barrier) -> None:
+        self._view = barrier.view(_PREFIX)
+        self._loaded: list[CarriedLockout] = []
+
+    def put(self, tx: Transaction, lockout: CarriedLockout) -> None:
+        """Store a lockout, unless another spelling of its alias is locked out for longer."""
+        key = _build_key(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
+        stored = tx.at(self._view).get(key)
+        if stored is None or _decode_lockout(stored).until < lockout.until:
+            tx.at(self._view).put(key, msgspec.msgpack.encode(lockout))
+
+    async def load(self, tables: LockoutTables, now: float) -> None:
+        """Copy the lockouts into the tables of a node that became active, and delete those that have expired."""
+        while self._loaded:  # another node may have unlocked these users since
+            lockout = self._loaded.pop()
+            user = build_user_key(lockout.accessor, lockout.alias)
+            if tables.locked.get_users(lockout.namespace_id).get(user) == lockout.until:
+                tables.locked.pop(lockout.namespace_id, user)
+        after = ""
+        while keys := self._view.walk("", after, _PAGE_SIZE):
+            with self._view.transaction() as tx:
+                for key in keys:
+                    self._load_record(tx, key, tables, now)
+            await tx.commit()
+            after = keys[-1]
+
+    def _load_record(self, tx: Transaction, key: str, tables: LockoutTables, now: float) -> None:
+        stored = tx.get(key)
+        if stored is None:
+            return  # an unlock is in flight
+        lockout = _decode_lockout(stored)
+        if lockout.until <= now:
+            tx.delete(key)
+            return
+        tables.locked.put(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias), lockout.until)
+        self._loaded.append(lockout)
+
+    async def delete(self, namespace_id: str, accessor: str, alias: str) -> None:
+        """Delete a user's lockout if it is stored, so that no later active node loads it."""
+        key = _build_key(namespace_id, build_user_key(accessor, alias))
+        if self._view.index_of(key):
+            with self._view.transaction() as tx:
+                tx.delete(key)
+            await tx.commit()
+
+
+def _build_key(namespace_id: str, user: User) -> str:
+    """Hash the names, because keys are not encrypted and the alias of an AppRole login is its role ID."""
+    return hashlib.sha256(repr((namespace_id, *user)).encode()).hexdigest()

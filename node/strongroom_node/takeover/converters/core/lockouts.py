@@ -1,0 +1,27 @@
+"""Users who are locked out after failed logins."""
+
+import msgspec
+
+from strongroom_node.identity.carried_lockouts import CarriedLockout, CarriedLockouts
+from strongroom_node.identity.lockout import resolve_rule
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.errors import Obsolete
+from strongroom_node.takeover.formats.compression import decompress
+
+
+def convert_lockouts(namespace: SourceNamespace) -> None:
+    """Carry the lockouts that have not expired. A record holds the time of the last failed login."""
+    conversion = namespace.conversion
+    lockouts = CarriedLockouts(conversion.target.barrier)
+    for record in namespace.scan("core/login/lockedUsers/"):
+        accessor, _, alias = record.name.removeprefix(f"{namespace.namespace.id}/").partition("/")
+        mount = namespace.mounts_by_accessor.get(accessor)
+        # The report names only the mount, because the alias of an AppRole login is its role ID.
+        with namespace.item(f"sys/locked-users/{accessor}", "lockouts") as item:
+            failed_at = msgspec.json.decode(decompress(item.read(record)), type=int)
+            if mount is None or mount.omission:
+                raise Obsolete
+            until = failed_at + resolve_rule(conversion.config.user_lockout, mount.entry).duration
+            if until <= conversion.now:
+                raise Obsolete
+            lockouts.put(item.tx, CarriedLockout(namespace.namespace.id, accessor, alias, until))
