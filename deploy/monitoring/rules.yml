@@ -85,6 +85,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
+      - alert: StrongroomOnHold
+        expr: max by (job) (vault_core_on_hold) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "the cluster is still on hold after a takeover: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
       - alert: StrongroomReplicationLag
         # Standbys add their own delay, so the lowest value is the site's.
         expr: min by (job) (vault_replication_lag_seconds) > 60

@@ -118,6 +118,17 @@ tests:
             exp_annotations: {summary: "the latest snapshot of the schedule daily has not passed verification", runbook: runbooks/StrongroomBackupUnverified.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_core_on_hold{job="strongroom", instance="one:8200"}', values: '1x70 0x10'}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: StrongroomOnHold, exp_alerts: []}
+      - eval_time: 65m
+        alertname: StrongroomOnHold
+        exp_alerts:
+          - exp_labels: {job: strongroom, severity: warning}
+            exp_annotations: {summary: "the cluster is still on hold after a takeover: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+      - {eval_time: 75m, alertname: StrongroomOnHold, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_seal_unreachable_time{job="strongroom", instance="one:8200"}', values: '0 0 3600001x30'}
     alert_rule_test:
       - eval_time: 5m

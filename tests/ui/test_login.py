@@ -223,3 +223,15 @@ def test_the_provider_of_a_namespace_logs_its_users_in(open_tab, api, tenant):
     (code,) = parse_qs(urlsplit(tab.page.url).query)["code"]
     path = discovery["token_endpoint"].partition("/v1/")[2]
     assert api.write(path, grant_type="authorization_code", code=code, redirect_uri=target, **client)["id_token"]
+
+
+def test_hold_notice_is_shown_until_the_cluster_is_activated(open_tab, api):
+    tab = open_tab()
+    status = api.send("GET", "sys/seal-status")[1] | {"on_hold": True}
+    tab.page.route("**/v1/sys/seal-status", lambda route: route.fulfill(json=status))
+    tab.log_in(api.token)
+    notice = tab.page.get_by_text("This cluster is on hold")
+    expect(notice).to_be_visible()
+    del status["on_hold"]
+    tab.go("sys/policies/acl/root")
+    expect(notice).to_have_count(0)

@@ -3,9 +3,11 @@
 The records are shared between sites and part of every snapshot, so the hold goes wherever the converted state goes.
 """
 
+import asyncio
 from typing import Any, Final
 
 import msgspec
+import structlog
 
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
@@ -21,6 +23,10 @@ _REPORT_CHUNK_BYTES: Final = VALUE_BYTES_MAX // 2
 """A report has an entry for each omission, so it may not fit into one record."""
 
 _READS: Final = frozenset({Operation.READ, Operation.HEAD})
+
+WARNING_INTERVAL_SECONDS: Final = 300.0
+
+_log = structlog.get_logger("core")
 
 
 class TakeoverState(msgspec.Struct, frozen=True):
@@ -81,6 +87,15 @@ class TakeoverHold:
             raise BadRequest("there is nothing to activate: this cluster was not created by `operator takeover`")
         if not state.activated_at:
             await self._store_state(TakeoverState(state.converted_at, now))
+
+    async def warn_until_activated(self) -> None:
+        """Log the hold periodically, and return once it has ended."""
+        while self.is_held():
+            _log.warning(
+                "cluster is on hold after a takeover: no external credential is created, revoked or rotated",
+                advice="stop the old cluster for good, then write to sys/takeover/activate",
+            )
+            await asyncio.sleep(WARNING_INTERVAL_SECONDS)
 
     async def _store_state(self, state: TakeoverState) -> None:
         with self._view.transaction() as tx:

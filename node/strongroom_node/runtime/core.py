@@ -264,6 +264,7 @@ class Core:
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
         await components.policies.ensure_defaults()
         self.mount_manager.warn_of_interrupted()
+        self.duties.start("hold", components.hold.warn_until_activated)
         self.duties.start("expiration", components.expiration.run)
         self.duties.start("namespaces", self.namespaces.scheduler.run)
         self.duties.start("maintenance", self._maintain_keyring)

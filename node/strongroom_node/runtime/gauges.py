@@ -48,8 +48,10 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     try:
         status = core.components.barrier.keyring.status()
         mounts = core.components.mounts.all()
+        is_on_hold = core.components.hold.is_held()
     except StorageError:  # the node was sealed meanwhile
         return
+    yield MetricReading("core.on_hold", 1.0 if is_on_hold else 0.0)
     yield MetricReading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
     tally = Tally((mount.local, mount.is_auth) for mount in mounts.values())
     for local in (False, True):

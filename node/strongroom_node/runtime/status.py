@@ -20,6 +20,7 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
         cluster_name=cluster.get("name", ""),
         cluster_id=cluster.get("id", ""),
         is_removed=is_removed,
+        is_on_hold=not components.barrier.is_sealed and components.hold.is_held(),
     )
 
 
@@ -58,6 +59,8 @@ def build_health_status(
     }
     if not is_sealed:
         state |= site.describe_health()
+    if info.is_on_hold:
+        state["on_hold"] = True
     if auditing.writer.is_failing:
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:

@@ -2,7 +2,7 @@
 
 import { getToken } from "./api.js";
 import { catalog, findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
-import { Button, Icon, VERBATIM } from "./components/basics.js";
+import { Button, Icon, Notice, VERBATIM } from "./components/basics.js";
 import { closeDialog, confirmAction, DialogLayer, openDialog } from "./components/dialog.js";
 import { Empty, Failure, Page, Placeholder, Time } from "./components/page.js";
 import { maskAll } from "./components/secret_value.js";
@@ -13,7 +13,7 @@ import { formatSpan } from "./format.js";
 import { findPage, isAvailable, listPermitted, PAGES } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
 import { currentNamespace, currentRoute, navigate } from "./router.js";
-import { isSealed, logOut, renew, session } from "./session.js";
+import { isSealed, logOut, refreshSeal, renew, session } from "./session.js";
 
 const PLACEHOLDER_DELAY_MS = 150; // a faster page replaces the previous one without a flash
 
@@ -58,9 +58,13 @@ export async function openShell(signal) {
 		Sidebar({ path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"), pageID: state.id,
 			onclick: () => (state.isMenuOpen = false) }),
 		h("main", { key: state.view, "aria-busy": state.isLoading, "data-page": state.id,
-			oninput: () => state.page && (state.page.hasInput = true) }, state.view()),
+			oninput: () => state.page && (state.page.hasInput = true) }, HoldNotice(), state.view()),
 		StatusRegion({ hasShortcut: hasUndoShortcut(state) }), DialogLayer());
 }
+
+const HoldNotice = () => Boolean(session.seal?.on_hold) && Notice("warning",
+	"This cluster is on hold after a takeover. It creates, revokes and rotates no credentials in external systems until an operator writes to ",
+	h("code", null, "sys/takeover/activate"), ".");
 
 async function openSealed(signal) {
 	const view = (await import("./pages/unseal.js")).default(createContext(signal));
@@ -105,6 +109,7 @@ async function openPage(state) {
 async function loadPage(state, signal) {
 	const route = currentRoute();
 	const namespace = currentNamespace();
+	if (session.seal?.on_hold) refreshSeal().then(redraw, () => {});
 	if (state.namespace !== namespace) {
 		state.namespace = null;
 		clearStatus(); // an undo would now write to this namespace

@@ -1,8 +1,12 @@
 """`sys/takeover`: the stored report and the activation."""
 
 import pytest
+from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 from support.takeover.storage import SourceStorage, taken_over
 
+from strongroom_node.cli.commands.status import build_status_rows, merge_status
+from strongroom_node.runtime.gauges import collect_cheap_readings
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, RootNamespaceOnly
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
@@ -43,3 +47,20 @@ async def test_activation_needs_sudo_in_the_root_namespace_and_can_be_repeated(n
         await node.request("update", "sys/takeover/activate")
         data = (await node.request("read", "sys/takeover")).data
         assert (data["state"], data["activated_at"]) == ("active", "2023-11-14T22:13:21Z")
+
+
+async def test_status_metric_and_log_show_the_hold_until_the_activation(node):
+    def read_indicators():
+        seal_status = node.core.seal_manager.get_seal_status()
+        rows = dict(build_status_rows(merge_status(seal_status, {})))
+        (gauge,) = (reading.value for reading in collect_cheap_readings(node.core) if reading.name == "core.on_hold")
+        return seal_status.get("on_hold"), node.core.health().get("on_hold"), "On Hold" in rows, gauge
+
+    await node.core.components.hold.start({}, node.time)
+    assert read_indicators() == (True, True, True, 1)
+    with capture_logs() as logs:
+        node.core.activity.restart()
+        await wait_until(lambda: any("on hold" in entry["event"] for entry in logs))
+    await node.request("update", "sys/takeover/activate")
+    assert read_indicators() == (None, None, False, 0)
+    await node.core.components.hold.warn_until_activated()

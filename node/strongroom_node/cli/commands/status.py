@@ -33,6 +33,7 @@ SEAL_KEYS: Final = (
     "cluster_name",
     "cluster_id",
     "removed_from_cluster",
+    "on_hold",
     "recovery_seal",
     "storage_type",
 )
@@ -110,6 +111,8 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
         rows += [("Cluster Name", cell("cluster_name")), ("Cluster ID", cell("cluster_id"))]
     if status.get("removed_from_cluster"):
         rows.append(("Removed From Cluster", "true"))
+    if status.get("on_hold"):
+        rows.append(("On Hold", "true (no external system is changed until sys/takeover/activate)"))
     rows.append(("HA Enabled", cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):
         rows += _build_ha_rows(status)

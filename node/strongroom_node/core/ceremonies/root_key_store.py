@@ -56,6 +56,7 @@ class NodeInfo:
     cluster_name: str = ""
     cluster_id: str = ""
     is_removed: bool = False
+    is_on_hold: bool = False
 
 
 class RootKeyStore:

@@ -239,6 +239,8 @@ class SealManager:
             status |= {"cluster_name": node_info.cluster_name, "cluster_id": node_info.cluster_id}
         if node_info.is_removed:
             status["removed_from_cluster"] = True
+        if node_info.is_on_hold:
+            status["on_hold"] = True
         status["recovery_seal"] = self.has_recovery_keys
         if self.has_recovery_keys:
             status["recovery_seal_type"] = "shamir"

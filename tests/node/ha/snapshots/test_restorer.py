@@ -398,3 +398,13 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
             await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True)
     finally:
         restorer.close()
+
+
+async def test_snapshot_that_was_saved_on_hold_brings_the_hold_back(node):
+    await node.request("update", "sys/mounts/consul", type="consul")
+    await node.core.components.hold.start({}, node.core.now())
+    held = await save_snapshot(node)
+    await node.request("update", "sys/takeover/activate")
+    assert isinstance(await node.expect_error("read", "consul/creds/app"), BadRequest)
+    await node.request("update", SNAPSHOT, upload=Body(held))
+    assert "on hold" in str(await node.expect_error("read", "consul/creds/app"))
