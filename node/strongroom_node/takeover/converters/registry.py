@@ -52,7 +52,6 @@ STEPS: Final = (
     "core.quotas:convert_quotas",
     "core.lockouts:convert_lockouts",
     "tokens.step:convert_tokens",
-    "core.unconverted:omit_unconverted_tables",
     "core.leftovers:omit_unsupported_tables",
     "core.leftovers:discard_node_state",
 )
