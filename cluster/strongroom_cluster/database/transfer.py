@@ -24,6 +24,7 @@ async def import_state_into_database(settings: DatabaseSettings, state: Exported
     async with hold_leadership(settings) as store:
         if store.backend.create_seeker()(_FIRST_DATA_KEY) or state.log_index <= store.applied_index:
             raise TransferRejected(_IN_USE_MESSAGE)
+        await store.log.upgrade_format([settings.node_id])  # an older version may misread the state
         await store.import_state(state.records(), state.log_index, state.term)
 
 

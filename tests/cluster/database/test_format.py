@@ -1,6 +1,7 @@
 """Upgrades of the format that all nodes can read."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from cluster.database.conftest import DatabaseHarness
@@ -8,7 +9,10 @@ from support.harness.polling import wait_until
 from support.servers.databases.standby import create_database
 
 from strongroom_cluster.database import connector
+from strongroom_cluster.database.store import DatabaseSettings
+from strongroom_cluster.database.transfer import import_state_into_database
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.transfer import ExportedState
 from strongroom_storage.errors import StoreCorrupt
 
 
@@ -48,3 +52,12 @@ async def test_format_is_raised_once_every_node_supports_it(isolated_harness: Da
     monkeypatch.undo()
     with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT + 1}"):
         await harness.start("old")
+
+
+async def test_import_raises_the_format_before_any_node_starts(isolated_harness: DatabaseHarness, monkeypatch):
+    settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
+    empty_view = SimpleNamespace(items=tuple)
+    await import_state_into_database(settings, ExportedState(empty_view, 1000, 1))
+    monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT - 1)
+    with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT}"):
+        await isolated_harness.start("old")
