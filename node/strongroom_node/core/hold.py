@@ -89,7 +89,7 @@ class TakeoverHold:
             await self._store_state(TakeoverState(state.converted_at, now))
 
     async def warn_until_activated(self) -> None:
-        """Log the hold periodically, and return once it has ended."""
+        """Log the hold periodically, and return after the activation."""
         while self.is_held():
             _log.warning(
                 "cluster is on hold after a takeover: no external credential is created, revoked or rotated",

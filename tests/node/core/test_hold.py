@@ -7,10 +7,11 @@ import msgspec
 import pytest
 from support.harness.hold import DAY, activate, run_all_work, start_hold
 from support.harness.namespaces import Accounts, create_namespaces, create_token
+from support.servers.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
 
 from strongroom_node.http.errors import map_error_to_status
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
-from strongroom_node.sdk.errors import ClusterOnHold
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Secret
 from strongroom_node.sdk.tasks import TaskType
@@ -247,3 +248,26 @@ async def test_tokens_renew_and_expire_on_hold_and_their_mount_can_be_disabled(n
     await run_all_work(node, 61)
     assert len((await node.request("list", "sys/leases/lookup/auth/approle/login")).data["keys"]) == 1
     await node.request("delete", "sys/auth/approle")
+
+
+async def test_lease_of_a_missing_plugin_waits_for_the_activation(node, monkeypatch):
+    def fail(_mount):
+        raise BadRequest("the plugin is not installed")
+
+    Accounts().install(node)
+    await node.request("update", "sys/mounts/db", type="accounts")
+    lease_id = (await node.request("read", "db/creds")).secret.lease_id
+    await start_hold(node)
+    monkeypatch.setattr(node.core.components.router, "get_route", fail)
+    await run_all_work(node, DAY)
+    assert node.core.components.leases.get_stored(lease_id).attempts == 0
+
+
+@pytest.mark.integration
+async def test_login_that_reads_a_directory_works_on_hold(node, slapd):
+    await start_hold(node)
+    await node.request("update", "sys/auth/ldap", type="ldap")
+    await node.request(
+        "update", "auth/ldap/config", url=slapd.url, binddn=ADMIN, bindpass=ADMIN_PASSWORD, userdn=PEOPLE
+    )
+    assert (await node.request("update", "auth/ldap/login/ann", "", password="ann-pw")).auth.client_token
