@@ -1,6 +1,8 @@
 """Database connections, roles, static roles and leases survive a takeover."""
 
 import asyncio
+import time
+from contextlib import contextmanager
 from types import SimpleNamespace
 
 import asyncpg
@@ -8,11 +10,14 @@ import pytest
 from support.servers.databases.postgres import running_postgres
 from support.takeover.estates import estate
 from support.takeover.reads import assert_same_reads
+from support.takeover.servers import retry
 
 pytestmark = pytest.mark.interop
 
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 ALTER = "ALTER ROLE \"{{name}}\" PASSWORD '{{password}}'"
+DUE_SECONDS = 5
+"""The shortest rotation period."""
 
 
 def query(postgres, text, **login):
@@ -122,3 +127,64 @@ def test_lease_renews_while_its_role_exists_and_its_revocation_drops_the_user(se
     assert can_log_in(database.postgres, credentials)
     server.post("sys/leases/revoke", lease_id=lease_id, sync=True)
     assert credentials["username"] not in list_users(database.postgres)
+
+
+@estate
+def overdue(source):
+    """A lease and a rotation that become due between the backup and the activation."""
+    postgres = source.enter(running_postgres())
+    query(postgres, "CREATE ROLE manager LOGIN CREATEROLE PASSWORD 'first'")
+    query(postgres, "CREATE ROLE frequent LOGIN", user="manager", password="first")
+    source.post("sys/mounts/held", type="database")
+    url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{postgres.address}/app?sslmode=disable"
+    login = {"username": "manager", "password": "first", "allowed_roles": "*"}
+    source.post("held/config/pg", plugin_name="postgresql-database-plugin", connection_url=url, **login)
+    source.post("held/rotate-root/pg")
+    source.post("held/roles/app", db_name="pg", creation_statements=[CREATE], default_ttl="1h")
+    state = SimpleNamespace(postgres=postgres)
+    state.expired, state.revoked, state.valid = (source.call("GET", "held/creds/app") for _ in range(3))
+
+    @contextmanager
+    def make_due():
+        source.post("held/static-roles/frequent", db_name="pg", username="frequent", rotation_period=DUE_SECONDS)
+        source.post("sys/leases/renew", lease_id=state.expired["lease_id"], increment=DUE_SECONDS)
+        state.due_at = time.time() + DUE_SECONDS
+        postgres.stop()  # so that the old server cannot act, however long the backup takes
+        yield
+        postgres.start()
+        state.users = list_users(postgres)
+
+    def try_changes(server):
+        retry(lambda: time.time() > state.due_at + 1)
+        server.post("sys/leases/revoke", lease_id=state.revoked["lease_id"], sync=False)
+        statuses = [
+            server.status("GET", "held/creds/app"),
+            server.status("POST", "held/rotate-root/pg"),
+            server.status("POST", "held/rotate-role/frequent"),
+            server.status("POST", "sys/leases/renew", lease_id=state.valid["lease_id"]),
+            server.status("DELETE", "sys/mounts/held"),
+        ]
+        can_use_static = can_log_in(postgres, server.get("held/static-creds/frequent"))
+        return SimpleNamespace(statuses=statuses, can_use_static=can_use_static, users=list_users(postgres))
+
+    source.around_backup.append(make_due)
+    state.on_hold = source.observe_on_hold(lambda server: None if server.is_reference else try_changes(server))
+    return state
+
+
+def test_hold_changes_no_user_and_no_password(server, overdue):
+    if server.is_reference:
+        pytest.skip("Vault has no hold")
+    on_hold = overdue.on_hold.result()
+    assert on_hold.statuses == [503] * 5
+    assert on_hold.users == overdue.users
+    assert on_hold.can_use_static
+
+
+def test_activation_drops_expired_users_and_runs_overdue_rotations(server, overdue):
+    leases = [overdue.expired] if server.is_reference else [overdue.expired, overdue.revoked]
+    usernames = {lease["data"]["username"] for lease in leases}
+    assert retry(lambda: usernames.isdisjoint(list_users(overdue.postgres)))
+    assert retry(lambda: list_users(overdue.postgres)["frequent"] != overdue.users["frequent"])
+    assert retry(lambda: can_log_in(overdue.postgres, server.get("held/static-creds/frequent")))
+    assert can_log_in(overdue.postgres, overdue.valid["data"])

@@ -120,6 +120,8 @@ class Source(API):
         self._tls_port, self._ca = free_port(), trustme.CA()
         self._ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(directory / "tls.pem")
         self._observers = []
+        self.around_backup = []
+        """Functions that return a context manager, which is left when the backup is taken and the server stopped."""
         if self.product == "openbao":
             self.seal = seal or STATIC_SEAL
             self.settings = "unsafe_allow_api_audit_creation = true"
@@ -221,9 +223,12 @@ class Source(API):
     def freeze(self):
         """Take the snapshot if the storage is Raft, stop the server, and return the command's flags for the source."""
         flags = [f"-from-config={self.directory}/old.hcl"] if self.seal or self.storage else []
-        if not self.storage and self._process.poll() is None:
-            (self.directory / "backup.snap").write_bytes(self._root.send("GET", "sys/storage/raft/snapshot"))
-        stop(self._process)
+        with ExitStack() as stack:
+            while self.around_backup:
+                stack.enter_context(self.around_backup.pop()())
+            if not self.storage and self._process.poll() is None:
+                (self.directory / "backup.snap").write_bytes(self._root.send("GET", "sys/storage/raft/snapshot"))
+            stop(self._process)
         return flags if self.storage else [*flags, f"-from-snapshot={self.directory}/backup.snap"]
 
     def restore_reference(self):
