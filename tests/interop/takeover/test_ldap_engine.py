@@ -16,7 +16,7 @@ def accepts(tree, name, password):
     return asyncio.run(tree.accepts(name, password))
 
 
-@estate
+@estate(products=("vault",))  # the packaged OpenBao has no LDAP engine
 def directory(source):
     slapd = source.enter(running_slapd())
     tree = asyncio.run(create_managed_tree(slapd))
