@@ -57,9 +57,11 @@ def read_all(source, *paths):
 def assert_unchanged(server, reads):
     for path, before in reads.items():
         after = server.get(f"identity/{path}")
-        assert normalize({name: after[name] for name in before.keys() & after.keys()}) == normalize(
-            {name: before[name] for name in before.keys() & after.keys()}
-        ), path
+        names = before.keys() & after.keys()
+        if server.is_reference:
+            names.discard("modify_index")  # Vault increments it when it unseals
+        for name in names:
+            assert normalize(after[name] or None) == normalize(before[name] or None), (path, name)
 
 
 @estate
@@ -103,6 +105,38 @@ def test_login_gets_the_same_entity_and_policies_unless_it_is_disabled(server, p
     assert log_in(server, "people", "bob")["entity_id"] == ids["bob"]
     assert log_in(server, "people-local", "lou")["entity_id"] == ids["lou"]
     assert server.with_token("").status("POST", "auth/people/login/eve", password="password") == 403
+
+
+@estate
+def holders(source):
+    """Return tokens whose access comes from an external group, by the state of their entity."""
+    pair = jws.generate_key_pair("ES256")
+    key = jws.load_private_key(pair)
+    source.post("sys/auth/holders", type="jwt")
+    source.post("auth/holders/config", jwt_validation_pubkeys=[key.as_pem(private=False).decode()])
+    source.post("auth/holders/role/a", role_type="jwt", user_claim="sub", groups_claim="in", bound_audiences=["a"])
+    accessor = source.get("sys/auth")["holders/"]["accessor"]
+    for name, capability in (("holders-allow", "read"), ("holders-deny", "deny")):
+        source.post(f"sys/policies/acl/{name}", policy=f'path "sys/mounts" {{ capabilities = ["{capability}"] }}')
+        group = create(source, "group", name=name, type="external", policies=[name])
+        create(source, "group-alias", name=name, mount_accessor=accessor, canonical_id=group)
+    logins = {}
+    for user in ("member", "merged", "disabled", "deleted", "denied"):
+        groups = ["holders-allow", *["holders-deny"] * (user == "denied")]
+        claims = {"sub": user, "aud": "a", "in": groups, "nbf": 1, "exp": int(time.time()) + 3600}
+        logins[user] = source.post("auth/holders/login", role="a", jwt=jws.sign(key, pair.public, claims))["auth"]
+    target = create(source, "entity", policies=["holders-allow"])
+    source.post("identity/entity/merge", from_entity_ids=[logins["merged"]["entity_id"]], to_entity_id=target)
+    source.post(f"identity/entity/id/{logins['disabled']['entity_id']}", disabled=True)
+    source.delete(f"identity/entity/id/{logins['deleted']['entity_id']}")
+    return {user: login["client_token"] for user, login in logins.items()}, read_all(source, "group/name/holders-allow")
+
+
+def test_old_tokens_have_the_access_of_their_entity_and_external_groups(server, holders):
+    tokens, reads = holders
+    assert_unchanged(server, reads)
+    statuses = {user: server.with_token(token).status("GET", "sys/mounts") for user, token in tokens.items()}
+    assert statuses == {"member": 200, "merged": 200, "disabled": 403, "deleted": 403, "denied": 403}
 
 
 @estate

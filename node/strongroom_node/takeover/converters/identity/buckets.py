@@ -18,6 +18,7 @@ from strongroom_node.takeover.errors import (
 )
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_node.takeover.formats.compression import decompress
+from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome, Record
 from strongroom_node.takeover.report import escape_path
 
@@ -56,8 +57,11 @@ def find_owner(namespace: SourceNamespace, namespace_id: str) -> SourceNamespace
 
 def list_lineage(namespace: SourceNamespace) -> list[SourceNamespace]:
     """Return a namespace and its ancestors, nearest first."""
-    namespaces = reversed(namespace.conversion.namespaces.values())
-    return [other for other in namespaces if namespace.path.startswith(other.path)]
+    conversion = namespace.conversion
+    lineage = [namespace]
+    while record := conversion.target.namespaces.store.get(lineage[-1].namespace.id):  # the root has no record
+        lineage.append(conversion.namespaces[record.parent_id])
+    return lineage
 
 
 def require_id(text: str) -> str:
@@ -68,8 +72,14 @@ def require_id(text: str) -> str:
 
 
 def read_policies(names: tuple[str, ...]) -> dict[str, Any]:
-    """Return the policy fields of an entity or group. Vault ignores or rejects `root` there, in any spelling."""
+    """Return the policy fields of an entity or group. They must not include `root`, in any spelling."""
     return parse_policy_changes([name for name in names if "root" not in sanitize_policies([name])])
+
+
+def report_root_policy(item: Item, names: tuple[str, ...]) -> None:
+    """Report if `read_policies` drops `root`, which old versions of Vault accepted."""
+    if "root" in sanitize_policies(names):
+        item.report_change("it loses the policy root")
 
 
 def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace) -> Alias:

@@ -39,6 +39,7 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
         item.track(local_aliases)
         tx = item.tx.at(namespace.components.identity.view)
         buckets.check_limits(entity)
+        buckets.report_root_policy(item, fields.texts(8))
         if entities.get_by_name(tx, entity.name):
             raise Omitted("another entity has its name, perhaps in another case")
         if any(entities.get_by_alias(tx, alias.mount_accessor, alias.name) for alias in entity.aliases):

@@ -57,6 +57,7 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
     with namespace.item(f"identity/group/id/{group.id}", "groups") as item:
         item.track(fields)
         buckets.check_limits(group)
+        buckets.report_root_policy(item, fields.texts(3))
         if group.type not in {"internal", "external"}:
             raise Omitted("its type is not supported")
         if store.get_group_by_name(group.name):

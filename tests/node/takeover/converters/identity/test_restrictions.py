@@ -78,6 +78,7 @@ async def test_omitted_entity_and_the_other_owner_of_its_alias_are_disabled(tmp_
         assert [number for number in range(1, 10) if components.identity.is_active(make_id(number))] == [1, 9]
         assert components.identity.get_policies(make_id(9)) == ("own",)
     assert list(list_reasons(node.report)) == [f"identity/entity/id/{make_id(number)}" for number in (2, 3, 4, 5)]
+    assert list_reasons(node.report, "changed")[f"identity/entity/id/{make_id(1)}"] == "it loses the policy root"
 
 
 async def test_members_of_an_omitted_group_are_denied_everything(tmp_path):
