@@ -15,7 +15,6 @@ pytestmark = pytest.mark.interop
 SEED = b"0123456789abcdefghijk"
 SIGNING_ROLE = {
     "key_type": "ca",
-    "algorithm_signer": "rsa-sha2-512",
     "allowed_critical_options": "force-command",
     "allowed_domains": "example.com",
     "allowed_extensions": "permit-pty",
@@ -39,7 +38,7 @@ def ssh(source):
     source.post("sys/mounts/ssh", type="ssh")
     source.post("ssh/config/ca", key_type="ed25519")
     source.post("ssh/roles/full", **SIGNING_ROLE)
-    source.post("ssh/roles/plain", key_type="ca", allow_user_certificates=True)
+    source.post("ssh/roles/plain", key_type="ca", allow_user_certificates=True, algorithm_signer="rsa-sha2-512")
     hosts = {"cidr_list": "10.0.0.0/8", "exclude_cidr_list": "10.9.0.0/16"}
     source.post("ssh/roles/otp", key_type="otp", default_user="ann", allowed_users="bob", port=2222, **hosts)
     source.post("ssh/roles/any@where", key_type="otp", default_user="ann")

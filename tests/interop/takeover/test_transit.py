@@ -109,7 +109,7 @@ def keys(source):
     source.post("transit/keys/archived/trim", min_available_version=2)
     source.post("transit/config/keys", disable_upsert=True)
     source.post("transit/cache-config", size=50)
-    paths = [f"keys/{name}" for name in source.list("transit/keys")["keys"]]
+    paths = [f"keys/{name}" for name in source.list("transit/keys")["keys"] if name != "import/"]
     paths += ["config/keys", "cache-config", "wrapping_key", "export/encryption-key/Backed.Up"]
     reads = record_reads(source, "transit", paths)
     return {"checks": checks, "by_version": by_version, "reads": reads, "wrapped": wrap_key(source, os.urandom(32))}

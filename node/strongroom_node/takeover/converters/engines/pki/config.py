@@ -19,7 +19,7 @@ _CRL_DURATIONS: Final = ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "
 
 
 def convert_config(mount: SourceMount) -> None:
-    """Convert the settings. Without its URLs, a mount would issue certificates whose revocation nobody checks."""
+    """Convert the settings. Without its URLs, a mount would issue certificates whose revocation no client checks."""
     if record := mount.get("urls"):
         with mount.item("config/urls", is_essential=True) as item:
             URLS.put(item.tx, "", None, read_urls(item.read_json(record)))
