@@ -140,7 +140,7 @@ def _read_assignment(_mount: SourceMount, _item: Item, fields: JSONFields) -> As
 
 
 def _drop_wildcard(ids: Iterable[str]) -> tuple[str, ...]:
-    """Remove `*`, which matches nobody in an assignment of Vault's, and everybody here."""
+    """Remove `*`, which matches no entity in Vault's assignments, and every entity here."""
     return tuple(identity_id for identity_id in ids if identity_id != ANY)
 
 

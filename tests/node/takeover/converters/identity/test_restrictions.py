@@ -1,4 +1,4 @@
-"""An entity, group, MFA setting or OIDC record that cannot be carried leaves nobody with more access."""
+"""An entity, group, MFA setting or OIDC record that cannot be carried never increases access."""
 
 import uuid
 
