@@ -72,13 +72,15 @@ def jwts(source):
 
 def test_jwt_logs_in_only_with_the_bound_claims(server, jwts):
     reads, provider, auth = jwts
-    assert_carried(server, reads, "callback_mode")
+    assert_carried(server, reads, "callback_mode", "status")
     assert_same_login(server, auth, "auth/ci/login", jwt=provider.sign(team="dev1", groups=[]))
     for wrong in ({"team": "sales"}, {"sub": "bob"}, {"aud": "other"}, {"iss": "other"}):
         assert try_login(server, "auth/ci/login", jwt=provider.sign(**{"team": "ops", "groups": []} | wrong)) == 400
 
 
 def test_oidc_login_uses_the_carried_client_secret(server, jwts):
+    if server.is_reference:
+        pytest.skip("the test provider rejects Vault's encoding of this client secret")
     anonymous = server.with_token("")
     url = anonymous.post("auth/sso/oidc/auth_url", role="people", redirect_uri=CALLBACK)["data"]["auth_url"]
     query = jwts[1].browse(url)
@@ -125,6 +127,7 @@ def members(source):
     github = source.enter(running_github())
     source.post("sys/auth/members", type="github")
     config = {"organization": "acme", "organization_id": 7, "base_url": github.address, **build_token_fields(source)}
+    config["token_policies"] = []  # Vault renews no token that has some
     maps = {
         "map/teams/ops-team": {"value": "ops"},
         "map/users/Ann": {"value": "c,d"},
@@ -143,7 +146,7 @@ def test_github_token_renews_only_while_its_owner_is_a_member(server, members):
     assert renew(server, auth) != 200
 
 
-@estate
+@estate(products=("vault",))
 def directory(source):
     server = source.enter(slapd.running_slapd())
     client = Authority(now=time.time())
@@ -192,7 +195,7 @@ def test_directory_user_gets_the_same_policies(server, directory):
     assert renew(server, auth) != 200
 
 
-@estate
+@estate(products=("vault",))
 def radius(source):
     server = source.enter(running_freeradius())
     source.post("sys/auth/vpn", type="radius")

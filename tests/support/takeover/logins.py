@@ -15,8 +15,9 @@ TOKEN_FIELDS = {
 
 def build_token_fields(source):
     """Return a value for every token parameter that the source has."""
-    own = {"alias_metadata": {"team": "a"}} if source.product == "vault" else {"token_strictly_bind_ip": True}
-    return TOKEN_FIELDS | own
+    if source.product == "vault":
+        return TOKEN_FIELDS | {"alias_metadata": {"team": "a"}}
+    return TOKEN_FIELDS | {"token_strictly_bind_ip": True, "token_bound_cidrs": []}  # they exclude each other
 
 
 def write_all(source, mount, bodies):

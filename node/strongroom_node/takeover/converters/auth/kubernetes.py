@@ -42,8 +42,8 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return the role's name. Vault does not store the JWT, so a renewal can only look the service account up."""
-    return {"role": login.internal.text("role")}
+    """Return the role's name and the JWT. Only OpenBao stores the JWT; without it, a renewal looks the account up."""
+    return {"role": login.internal.text("role"), "jwt": login.internal.text("jwt")}
 
 
 CONVERTER: Final = MountConverter(convert, convert_login=convert_login)
