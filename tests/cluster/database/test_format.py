@@ -10,7 +10,7 @@ from support.servers.databases.standby import create_database
 
 from strongroom_cluster.database import connector
 from strongroom_cluster.database.store import DatabaseSettings
-from strongroom_cluster.database.transfer import import_state_into_database
+from strongroom_cluster.database.transfer import import_state_into_database, require_empty_database
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.transfer import ExportedState
 from strongroom_storage.errors import StoreCorrupt
@@ -54,8 +54,10 @@ async def test_format_is_raised_once_every_node_supports_it(isolated_harness: Da
         await harness.start("old")
 
 
-async def test_import_raises_the_format_before_any_node_starts(isolated_harness: DatabaseHarness, monkeypatch):
+async def test_import_raises_the_format_of_tables_that_an_older_version_created(isolated_harness: DatabaseHarness, monkeypatch):
     settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
+    await require_empty_database(settings)
+    await isolated_harness.sql(f"UPDATE {{lead}} SET format = {LATEST_FORMAT - 1}")
     empty_view = SimpleNamespace(items=tuple)
     await import_state_into_database(settings, ExportedState(empty_view, 1000, 1))
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT - 1)
