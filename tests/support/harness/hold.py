@@ -51,6 +51,7 @@ async def try_everything_on_hold(node, mount, leases=(), bodies=None):
         assert isinstance(error, ClusterOnHold) or not lease.secret.renewable
         assert isinstance(await node.expect_error("update", f"sys/leases/revoke-force/{lease_id}"), ClusterOnHold)
         assert isinstance(await node.expect_error("delete", f"sys/mounts/{mount[:-1]}"), ClusterOnHold)
+        assert not node.core.components.mounts.get(mount).tainted
         assert (await node.request("update", "sys/leases/revoke", lease_id=lease_id)).status == 202
     await run_all_work(node, 2 * DAY)
     return rejected

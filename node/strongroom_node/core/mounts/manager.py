@@ -21,17 +21,13 @@ _log = structlog.get_logger("core")
 
 def require_removable(components: Components, mount: Mount) -> None:
     """Raise ClusterOnHold if removing a mount during the hold could change an external system, or abandon a lease."""
-    if components.hold.is_held():
-        _require_revocable_leases(components, mount)
-        with suppress(BadRequest):  # its plugin is not installed
-            if components.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down is not None:
-                raise ClusterOnHold
-
-
-def _require_revocable_leases(components: Components, mount: Mount) -> None:
-    if components.hold.is_held():
-        lease = components.leases.find_first(mount.path)
-        if lease is not None and components.secrets.waits_for_activation(lease):
+    if not components.hold.is_held():
+        return
+    lease = components.leases.find_first(mount.path)
+    if lease is not None and components.secrets.waits_for_activation(lease):
+        raise ClusterOnHold
+    with suppress(BadRequest):  # its plugin is not installed
+        if components.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down is not None:
             raise ClusterOnHold
 
 
@@ -86,7 +82,6 @@ class MountManager:
         After a crash during the move, the mount stays tainted until the move is repeated.
         """
         components = self._components
-        _require_revocable_leases(components, mount)
         tainted = await self._taint_mount(mount)
         info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
         self._record_status(migration, info)
