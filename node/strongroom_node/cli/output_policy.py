@@ -64,6 +64,7 @@ SUDO: Final = (
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/{}",
     "sys/storage/raft/snapshot-auto/status/{}",
+    "sys/takeover/activate",
     "sys/trash/mounts/{*}",
     "sys/undo/snapshot",
     "sys/usage/callers",

@@ -54,7 +54,9 @@ async def test_format_is_raised_once_every_node_supports_it(isolated_harness: Da
         await harness.start("old")
 
 
-async def test_import_raises_the_format_of_tables_that_an_older_version_created(isolated_harness: DatabaseHarness, monkeypatch):
+async def test_import_raises_the_format_of_tables_that_an_older_version_created(
+    isolated_harness: DatabaseHarness, monkeypatch
+):
     settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
     await require_empty_database(settings)
     await isolated_harness.sql(f"UPDATE {{lead}} SET format = {LATEST_FORMAT - 1}")
