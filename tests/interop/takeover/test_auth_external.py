@@ -1,4 +1,4 @@
-"""Auth methods that ask another system survive a takeover. Every such system is a local server or a fake."""
+"""Auth methods that call another system survive a takeover. Every such system is a local server or a fake."""
 
 import time
 
