@@ -69,6 +69,7 @@ class SourceStore:
         self._store = directory.create_store()
         self._report = report
         self._settled_count = 0
+        self._greatest_key = b""
         self.outcomes = bytearray()
         self.on_progress: Callable[[int], None] = lambda _settled_count: None
 
@@ -77,7 +78,9 @@ class SourceStore:
         if not 0 < len(key) <= SOURCE_KEY_BYTES_MAX:
             raise TakeoverFailed(f"the source is damaged: a key is empty or has over {SOURCE_KEY_BYTES_MAX} bytes")
         short_key = _shorten_key(key)
-        if self._store.get(short_key) is not None:
+        if short_key > self._greatest_key:  # most sources are sorted, and then no lookup is needed
+            self._greatest_key = short_key
+        elif self._store.get(short_key) is not None:
             raise TakeoverFailed("the source is damaged: two records have the same key")
         tail = key[_HEAD_BYTES:]
         self._store.apply([(short_key, _HEADER.pack(len(self.outcomes), len(tail)) + tail + stored)])
@@ -94,12 +97,7 @@ class SourceStore:
     def scan(self, prefix: str, *, include_settled: bool = False) -> Iterator[Record]:
         """Yield the pending records below a prefix, ordered by the first 479 bytes of their keys."""
         head = prefix.encode(errors="surrogateescape")[:_HEAD_BYTES]
-        read_batch = self._store.scan_records(head)
-        while batch := read_batch(1):  # a record may have many megabytes
-            short_key, packed = batch[0]
-            if not short_key.startswith(head):
-                return
-            self._directory.count_access(len(packed))
+        for short_key, packed in self._store.iter_records(head):
             number, tail_bytes = _HEADER.unpack_from(packed)
             if include_settled or not self.outcomes[number]:
                 start = _HEADER.size + tail_bytes

@@ -2,7 +2,7 @@
 
 import hashlib
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +23,7 @@ _BATCH_BYTES: Final = 4 << 20
 _ACCESSES_PER_RELEASE: Final = 256
 """Each access maps up to 64 KiB for each level of the tree, so about 16 to 32 MiB are added between two releases."""
 
+_SCAN_RECORDS: Final = 16
 _LARGE_BYTES: Final = 64 << 10
 _RELEASE_STEPS_MAX: Final = 64
 """`LMDBBackend.trim` releases this fraction of a map at a time."""
@@ -101,6 +102,19 @@ class BufferedStore:
         """Return a function that reads (key, record) pairs in batches from `key` on."""
         self.flush()
         return self.backend.scan_records(key)
+
+    def iter_records(self, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the (key, record) pairs below a prefix. Only small records are read ahead. Do not write meanwhile."""
+        read_batch = self.scan_records(prefix)
+        count = 1
+        while batch := read_batch(count):
+            size = sum(len(record) for _, record in batch)
+            self._directory.count_access(size)
+            count = _SCAN_RECORDS if size < _LARGE_BYTES else 1
+            if not batch[-1][0].startswith(prefix):
+                yield from (pair for pair in batch if pair[0].startswith(prefix))
+                return
+            yield from batch
 
     def apply(self, changes: Sequence[Change]) -> None:
         """Apply the changes in order. Raises StoreFull."""
