@@ -51,7 +51,7 @@ class ShowProgress(Protocol):
     """Receives a phase and its number of records so far, of a `total` that is 0 if it is unknown."""
 
     def __call__(self, phase: str, count: int, total: int, /) -> None:
-        """Show the progress."""
+        """Show the progress. This may run on another thread, and an exception aborts the run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,8 +66,6 @@ class TakeoverOptions:
     writes: bool = False
     consents: Container[str] = ()
     on_progress: ShowProgress = lambda _phase, _count, _total: None
-    on_commit: Callable[[], None] = lambda: None
-    """Called, on any thread, when the last record is written. The run must not be interrupted after that."""
     now: Callable[[], float] = time.time
 
 
@@ -164,8 +162,9 @@ def _run_steps(
             shares=keys.plan,
         )
         if options.writes and not missing_consents:
-            exported = ExportedState(_StateView(state, options), max(target.index, _INDEX_MIN), 1)
-            asyncio.run(transfer.fill(config, exported))  # its own loop, so that it is canceled before `state` closes
+            options.on_progress("Writing", 0, total)
+            exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _INDEX_MIN), 1)
+            runner.run(transfer.fill(config, exported))
     return result
 
 
@@ -196,16 +195,15 @@ def _convert(conversion: Conversion) -> dict[str, Any]:
 class _StateView:
     """A view of the converted state that releases mapped pages and reports progress."""
 
-    def __init__(self, state: ScratchStore, options: TakeoverOptions) -> None:
+    def __init__(self, state: ScratchStore, on_progress: ShowProgress) -> None:
         self._state = state
-        self._options = options
+        self._on_progress = on_progress
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         for count, item in enumerate(self._state.scan()):
             if not count % _PROGRESS_RECORDS:
-                self._options.on_progress("Writing", count, self._state.record_count)
+                self._on_progress("Writing", count, self._state.record_count)
             yield item
-        self._options.on_commit()
 
     def close(self) -> None:
         """Do nothing: the store's owner closes it."""

@@ -5,8 +5,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import threading
-import time
 from uuid import uuid4
 
 import pytest
@@ -35,10 +33,8 @@ main()
 
 def interrupt_writing(patch, number):
     def show_count(_self, phase, *_counts):
-        if phase == "Writing":  # a database is written from another thread
-            signal.pthread_kill(threading.main_thread().ident, number)
-            while signal.getsignal(number) != signal.SIG_IGN:
-                time.sleep(0.01)
+        if phase == "Writing":  # before the storage is opened; the command stops at the first record
+            signal.raise_signal(number)
 
     patch.setattr(ProgressLine, "show_count", show_count)
 

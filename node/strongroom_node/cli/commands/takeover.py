@@ -4,7 +4,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
 from pathlib import Path
@@ -21,6 +21,7 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine, format_seconds
 
 FAILED: Final = 1
+_INTERRUPTED: Final = "The takeover was interrupted. Nothing was written."
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
 
@@ -67,11 +68,23 @@ def _convert(context: Context, consents: set[str]) -> Any:
     flags = context.flags
     progress = ProgressLine(context.streams.stderr)
 
+    is_writing = threading.Event()
+    is_interrupted = threading.Event()
+
+    def interrupt() -> None:
+        # An exception at an arbitrary point of the last step could abandon a database session, or follow the commit.
+        is_interrupted.set()
+        if not is_writing.is_set():
+            raise KeyboardInterrupt
+
     def show_phase(phase: str, count: int, total: int) -> None:
+        if phase == "Writing":
+            is_writing.set()
+        if is_interrupted.is_set():
+            raise CommandFailed(_INTERRUPTED, FAILED)
         progress.start_step(_STEPS.index(phase) + 1, len(_STEPS) - (not flags.get_bool("yes")))
         progress.show_count(phase, count, "records", total)
 
-    is_committing = threading.Event()
     options = run.TakeoverOptions(
         config_paths=flags.get_list("config"),
         environ=context.environment,
@@ -81,11 +94,10 @@ def _convert(context: Context, consents: set[str]) -> Any:
         writes=flags.get_bool("yes"),
         consents=consents,
         on_progress=show_phase,
-        on_commit=is_committing.set,
     )
     try:
         with (
-            _raise_on_signals(is_committing),
+            _handle_first_signal(interrupt),
             progress,
             redirect_stdout(sys.stderr),
         ):  # the log goes to stdout
@@ -93,27 +105,23 @@ def _convert(context: Context, consents: set[str]) -> Any:
     except run.TakeoverFailed as error:
         raise CommandFailed(f"Error taking over: {escape_controls(str(error))}", FAILED) from error
     except KeyboardInterrupt as error:
-        raise CommandFailed("The takeover was interrupted. Nothing was written.", FAILED) from error
+        raise CommandFailed(_INTERRUPTED, FAILED) from error
 
 
 @contextmanager
-def _raise_on_signals(is_committing: threading.Event) -> Iterator[None]:
-    """Raise KeyboardInterrupt for the first signal, and ignore further ones, so that temporary files are deleted.
-
-    A signal during the commit is ignored too, because the exit code must say whether the storage was written.
-    """
+def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
+    """Call `interrupt` for the first signal, and ignore further ones, so that temporary files are deleted."""
     is_main = threading.current_thread() is threading.main_thread()
     signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main else ()
     previous = {number: handler for number in signals if (handler := signal.getsignal(number)) != signal.SIG_IGN}
 
-    def interrupt(*_arguments: object) -> None:
+    def handle_signal(*_arguments: object) -> None:
         for number in previous:
             signal.signal(number, signal.SIG_IGN)
-        if not is_committing.is_set():
-            raise KeyboardInterrupt
+        interrupt()
 
     for number in previous:
-        signal.signal(number, interrupt)
+        signal.signal(number, handle_signal)
     try:
         yield
     finally:
