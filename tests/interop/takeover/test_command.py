@@ -1,10 +1,15 @@
 """The command and the keys, with every source of the harness."""
 
 import gzip
+import io
 
 import pytest
 from support.takeover.estates import estate
 from support.takeover.servers import retry
+
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
+from strongroom_storage import process_memory
 
 pytestmark = pytest.mark.interop
 
@@ -61,7 +66,10 @@ def test_no_secret_is_in_the_output_or_the_new_files(successor, old_secret):
         assert not any(secret.encode() in content for secret in (SECRET, *successor.keys))
 
 
-def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(successor, unsupported_mount, tmp_path):
+def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(
+    successor, unsupported_mount, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(process_memory, "disable_core_dumps", lambda: None)
     directory, keys = successor.directory, successor.keys
     if successor.seal:
         pytest.skip("an auto-unseal source needs no keys")
@@ -78,7 +86,7 @@ def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(succes
     if not successor.storage:
         snapshot = (directory / "backup.snap").read_bytes()
         archive = bytearray(gzip.decompress(snapshot))
-        archive[archive.rindex(b"sys/token/") + 150] ^= 1
+        archive[archive.rindex(b"sys/token/") + 30] ^= 1
         (tmp_path / "truncated").write_bytes(snapshot[:-100])
         (tmp_path / "flipped").write_bytes(gzip.compress(archive, 1))
         cases += [(f"-from-snapshot={tmp_path}/{name}", keys[:2], "damaged") for name in ("truncated", "flipped")]
@@ -88,7 +96,8 @@ def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(succes
 
     before = read_source()
     for flag, typed, message in cases:
-        result = successor.run_command("-yes", f"-config={tmp_path}/new.hcl", flag, keys=typed)
-        assert (result.returncode, message in result.stderr) == (1, True), result.stderr
+        streams = Streams(io.BytesIO("\n".join(typed).encode()), io.StringIO(), io.StringIO())
+        assert run(["operator", "takeover", "-yes", f"-config={tmp_path}/new.hcl", flag], {}, streams) == 1
+        assert message in streams.stderr.getvalue()
         assert not (tmp_path / "data").exists()
     assert read_source() == before != {}

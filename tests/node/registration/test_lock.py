@@ -11,6 +11,7 @@ from support.harness.polling import wait_until
 from strongroom_node.registration import lock
 from strongroom_node.registration.agent import ConsulAgent
 from strongroom_node.registration.lock import ConsulLock, should_release_lock
+from strongroom_node.sdk.web import WebResponse
 
 KEY = "vault/core/lock"
 
@@ -101,13 +102,15 @@ def test_lock_is_released_after_losing_leadership_or_a_timeout():
 async def test_malformed_consul_response_is_retried(consul, monkeypatch):
     responses, send_request = (
         {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]},
-        ConsulAgent._send_request,
+        ConsulAgent.send_request,
     )
 
     async def send_through_proxy(agent, method, path, *arguments):
-        return responses[path].pop() if responses.get(path) else await send_request(agent, method, path, *arguments)
+        if responses.get(path):
+            return WebResponse(200, {}, responses[path].pop())
+        return await send_request(agent, method, path, *arguments)
 
-    monkeypatch.setattr(ConsulAgent, "_send_request", send_through_proxy)
+    monkeypatch.setattr(ConsulAgent, "send_request", send_through_proxy)
     first, second = Contender(consul, "one"), Contender(consul, "two")
     first.lock.start()
     await wait_until(lambda: first.leads)

@@ -271,14 +271,10 @@ class Source(API):
         root.post("sys/takeover/activate")
         return server
 
-    def run_command(self, *flags, keys=None):
-        """Run `operator takeover`, by default with the first two keys."""
-        command = [BINARY, "operator", "takeover", *flags]
-        keys = "\n".join(self.keys[:2] if keys is None else keys)
-        return subprocess.run(command, input=keys, capture_output=True, text=True, env=self.environment, check=False)
-
     def _run_command(self, code, *flags):
-        result = self.run_command(*flags)
+        command = [BINARY, "operator", "takeover", *flags]
+        keys = "\n".join(self.keys[:2])
+        result = subprocess.run(command, input=keys, capture_output=True, text=True, env=self.environment, check=False)
         assert result.returncode == code, result.stderr
         self.output = result.stdout + result.stderr
         return json.loads(result.stdout)

@@ -50,7 +50,7 @@ class _Transaction(msgspec.Struct, rename="pascal"):
 def read_consul(
     settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner
 ) -> Generator[tuple[bytes, bytes], None, None]:
-    """Yield the records, and then check that none was written meanwhile. Raises TakeoverFailed."""
+    """Yield the records, and then check that none has changed since the start. Raises TakeoverFailed."""
     try:
         agent = create_consul_agent(settings, environ)
     except ValueError as error:
