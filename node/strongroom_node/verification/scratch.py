@@ -19,6 +19,9 @@ from strongroom_storage.log import Operation
 
 # Records have up to 2 MiB. Between two batches, random lookups add at most 4 MiB of mapped pages.
 _BATCH_RECORDS: Final = 64
+_BATCH_BYTES: Final = 2 << 20
+_BYTES_PER_TRIM: Final = 256 << 10
+"""A trim releases a 64th of the map, so that all of it is released while 16 MiB are read."""
 
 
 class _ReadOnlyLog:
@@ -54,12 +57,16 @@ class ScratchStore:
     def scan(self, prefix: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
         """Yield the (key, record) pairs under a prefix in key order, in bounded memory."""
         read_batch = self.backend.scan_records(prefix)
-        while batch := read_batch(_BATCH_RECORDS):
+        count = _BATCH_RECORDS
+        while batch := read_batch(count):
             if not batch[-1][0].startswith(prefix):
                 yield from (item for item in batch if item[0].startswith(prefix))
                 return
             yield from batch
-            self.backend.trim()
+            size = sum(len(record) for _, record in batch)
+            count = min(_BATCH_RECORDS, 1 + _BATCH_BYTES * len(batch) // (size + 1))
+            for _ in range(1 + size // _BYTES_PER_TRIM):
+                self.backend.trim()
 
     def close(self) -> None:
         """Wipe the keys and close the store."""
