@@ -80,6 +80,7 @@ async def test_write_of_persistent_role_removes_only_the_dropped_assignment(azur
         await node.request("update", "azure/roles/app", azure_roles=json.dumps(grants[:1]))
         await advance(node, 610, 610)
         assert azure.arm.list_roles(application.principal_id) == [("Reader", SCOPE)]
+        assert ids["role_assignment_ids"][0] in azure.arm.assignments
         await node.request("delete", "azure/roles/app")
         assert application.object_id not in azure.graph.objects
         assert azure.arm.list_roles(application.principal_id) == []
