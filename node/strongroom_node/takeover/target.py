@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from strongroom_cluster.fsm import list_generation_classes
 from strongroom_node.audit.manager import AuditManager
@@ -17,7 +17,11 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import GENERATION_PREFIX, INDEX
 from strongroom_storage.errors import NotActive
 from strongroom_storage.log import Operation
+from strongroom_storage.record_cache import RecordCache
 from strongroom_storage.write_future import WriteFuture
+
+_CACHE_BYTES_MAX: Final = 8 << 20
+"""Enough for the mounts, roles and settings. A server's cache would fill with tokens that are read only once."""
 
 
 class _ImmediateLog:
@@ -57,6 +61,7 @@ class TargetStore:
         self.runner = runner
         self._log = _ImmediateLog(store)
         self.barrier = barrier = Barrier(store, self._log, now)
+        barrier.checked = RecordCache(_CACHE_BYTES_MAX)
         host = HostServices()
         audit = AuditManager(barrier, None, dict, _reject_external_change, now, host.audit_rules).broker
         self._services = NodeServices(
