@@ -177,7 +177,7 @@ def build_configuration_page() -> Iterator[str]:
     addresses = " and ".join(f"`{address}` for `{kind}`" for kind, address in listener._DEFAULT_ADDRESSES.items())
     yield f"The default `address` is {addresses}."
     yield format_settings(listener.ListenerConfig, availability.LISTENER_PREFIXES)
-    for name, kind in listener._INNER.items():
+    for name, kind in listener._NESTED_BLOCKS.items():
         yield f"### `{name}` in a listener"
         yield "Accepted without effect." if kind is listener.ListenerProfiling else format_settings(kind)
     yield from build_storage_sections()

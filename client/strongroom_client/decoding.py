@@ -14,7 +14,7 @@ _BOMS: Final = (
 
 def detect_bom(content: bytes) -> str:
     """Return the encoding indicated by a leading byte-order mark, or an empty string without one."""
-    return next((name for mark, name in _BOMS if content.startswith(mark)), "")
+    return next((name for bom, name in _BOMS if content.startswith(bom)), "")
 
 
 def decode_document(content: bytes, name: str) -> str:

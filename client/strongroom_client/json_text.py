@@ -52,14 +52,14 @@ def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
         chunks.append("{}" if isinstance(value, dict) else "[]")
     else:
         is_map = isinstance(value, dict)
-        inner = line + indent
-        before = ("{" if is_map else "[") + inner
+        inner_indent = line + indent
+        before = ("{" if is_map else "[") + inner_indent
         for item in value:
             chunks.append(before)
             if is_map:
                 chunks.append(_ENCODE_TEXT(str(item)) + (": " if indent else ":"))
-            _write_value(value[item] if is_map else item, chunks, indent, inner)
-            before = "," + inner
+            _write_value(value[item] if is_map else item, chunks, indent, inner_indent)
+            before = "," + inner_indent
         chunks.append(line + ("}" if is_map else "]"))
 
 

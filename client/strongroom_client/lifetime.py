@@ -37,8 +37,8 @@ class Lifetime(NamedTuple):
             fraction = min(max(threshold + _REPLACE_JITTER * (2 * random - 1), _REPLACE_JITTER), 0.99)
         return self.granted_at + self.ttl_seconds * fraction
 
-    def is_capped(self, renewed: "Lifetime") -> bool:
+    def is_capped(self, renewed_lifetime: "Lifetime") -> bool:
         """Return whether a renewal was shortened, which means that the maximum TTL is near."""
-        if renewed.ttl_seconds <= 0 or renewed.ttl_seconds < self.ttl_seconds - _ROUNDING_SECONDS:
+        if renewed_lifetime.ttl_seconds <= 0 or renewed_lifetime.ttl_seconds < self.ttl_seconds - _ROUNDING_SECONDS:
             return True
-        return renewed.ttl_seconds < self.ttl_seconds and renewed.ttl_seconds <= 2 * _ROUNDING_SECONDS
+        return renewed_lifetime.ttl_seconds < self.ttl_seconds and renewed_lifetime.ttl_seconds <= 2 * _ROUNDING_SECONDS

@@ -157,13 +157,13 @@ class Session:
         return self._open(endpoint, request, headers, self.settings.timeout_seconds)
 
     def open_long_poll(
-        self, path: str, body: Any, token: str, silence_seconds: float
+        self, path: str, body: Any, token: str, idle_seconds: float
     ) -> contextlib.AbstractAsyncContextManager[ResponseStream]:
         """Send a POST once and yield its response, which may take any time but never be silent for longer."""
         check_token(token)
         endpoint = self._endpoints[0]
         request = endpoint.build_request("POST", path, encode_json(body), None, token, "")
-        return self._open(endpoint, request, list(request.headers.items()), silence_seconds)
+        return self._open(endpoint, request, list(request.headers.items()), idle_seconds)
 
     async def _send_with_retries(
         self, build: Callable[[Endpoint], Request], retries: int, *, is_idempotent: bool

@@ -47,11 +47,11 @@ class SyncClient:
         settings: Settings,
         token: str = "",
         *,
-        is_dry: bool = False,
+        is_dry_run: bool = False,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self.settings = settings._replace(address=redact_address(settings.address))
-        self.is_dry = is_dry
+        self.is_dry_run = is_dry_run
         self._token = token
         self._sleep = sleep
         self._tls: ssl.SSLContext | None = None
@@ -66,12 +66,12 @@ class SyncClient:
     def with_token(self, token: str) -> "SyncClient":
         """Create a client with the same settings, another token and no response wrapping."""
         settings = self.settings._replace(address=self._endpoint.address.geturl(), wrap_ttl="")
-        return SyncClient(settings, token, is_dry=self.is_dry, sleep=self._sleep)
+        return SyncClient(settings, token, is_dry_run=self.is_dry_run, sleep=self._sleep)
 
     def with_settings(self, **changes: Any) -> "SyncClient":
         """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
         settings = self.settings._replace(**{"address": self._endpoint.address.geturl(), **changes})
-        return SyncClient(settings, self._token, is_dry=self.is_dry, sleep=self._sleep)
+        return SyncClient(settings, self._token, is_dry_run=self.is_dry_run, sleep=self._sleep)
 
     def call(
         self,
@@ -92,7 +92,7 @@ class SyncClient:
         """
         content = None if body is None else encode_json(body)
         request = self.build(method, path, content, query, is_wrapped=is_wrapped)
-        if self.is_dry and not ignore_dry_run:
+        if self.is_dry_run and not ignore_dry_run:
             raise DryRun(request)
         response = self._send_with_retries(request)
         if response.status < 300:
@@ -130,7 +130,7 @@ class SyncClient:
         nothing else is retried. `timeout_seconds` replaces the configured timeout if it is longer. Raises ClientError.
         """
         request = self.build(method, path, None, query, is_wrapped=False)
-        if self.is_dry:
+        if self.is_dry_run:
             raise DryRun(request)
         if upload is not None:
             request.headers["Content-Length"] = str(os.fstat(upload.fileno()).st_size)
@@ -138,12 +138,12 @@ class SyncClient:
         if response.status < 300:
             return response
         if response.status in REDIRECTS and not self.settings.disable_redirects:
-            followed = follow_redirect(request, response.headers.get("Location", ""))
-            if followed is not None:
+            redirected = follow_redirect(request, response.headers.get("Location", ""))
+            if redirected is not None:
                 response.close()
                 if upload is not None:
                     upload.seek(0)
-                response = self._open_response(followed, upload, timeout_seconds)
+                response = self._open_response(redirected, upload, timeout_seconds)
                 if response.status < 300:
                     return response
         raise build_api_error(request, _read_response(response))
@@ -167,8 +167,8 @@ class SyncClient:
         response = _read_response(self._open_response(request, None))
         if response.status not in REDIRECTS or self.settings.disable_redirects:
             return response
-        followed = follow_redirect(request, response.get_header("Location"))
-        return response if followed is None else _read_response(self._open_response(followed, None))
+        redirected = follow_redirect(request, response.get_header("Location"))
+        return response if redirected is None else _read_response(self._open_response(redirected, None))
 
     def _open_response(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float = 0.0

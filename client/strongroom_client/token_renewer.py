@@ -159,7 +159,7 @@ class TokenRenewer:
                 if isinstance(error, RequestRejected) and not error.is_transient:
                     self._discard_if_invalid(self.token, error)
                     return
-                if self._clock.monotonic() >= self.lifetime.expires_at and _is_server_verdict(error):
+                if self._clock.monotonic() >= self.lifetime.expires_at and _is_definitive_error(error):
                     return  # the server responds, but cannot renew this token
                 failures += 1
                 due_at = self._clock.monotonic() + self._compute_delay(REQUEST_BACKOFF, failures, error)
@@ -174,18 +174,18 @@ class TokenRenewer:
             "PUT", "auth/token/renew-self", {}, token=self.token, idempotent=True, retries=0
         )
         envelope = response.envelope()
-        renewed = _parse_lifetime((envelope and envelope.auth) or {}, started_at)
-        if renewed.ttl_seconds > 0:
-            self.lifetime = renewed
-        return not previous.is_capped(renewed)
+        renewed_lifetime = _parse_lifetime((envelope and envelope.auth) or {}, started_at)
+        if renewed_lifetime.ttl_seconds > 0:
+            self.lifetime = renewed_lifetime
+        return not previous.is_capped(renewed_lifetime)
 
     def _compute_delay(self, backoff: Backoff, failures: int, error: ClientError) -> float:
-        requested = error.retry_after_seconds if isinstance(error, RequestFailed) else None
-        return max(backoff.compute_delay(failures, self._clock.random()), requested or 0)
+        retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
+        return max(backoff.compute_delay(failures, self._clock.random()), retry_after or 0)
 
 
-def _is_server_verdict(error: ClientError) -> bool:
-    """Return whether the error is the server's own verdict, rather than a sign of an outage."""
+def _is_definitive_error(error: ClientError) -> bool:
+    """Return whether the server itself rejected the request, as opposed to an outage."""
     return not isinstance(error, RequestFailed) or error.status == 500
 
 

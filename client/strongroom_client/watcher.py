@@ -22,7 +22,7 @@ BATCH_ENTRIES_MAX: Final = 256
 """The server's limit for one watch."""
 
 WAIT_SECONDS: Final = 600
-SILENCE_SECONDS_MAX: Final = 40.0
+IDLE_SECONDS_MAX: Final = 40.0
 """The server sends a space every 15 s, so this much silence means that the connection is dead."""
 
 STABLE_SECONDS: Final = 5.0
@@ -177,7 +177,7 @@ class _Batch:
         for entry in entries:
             body.setdefault("leases" if entry.is_lease else "paths", {})[entry.name] = entry.index
         try:
-            async with self._session.open_long_poll(WATCH_PATH, body, token, SILENCE_SECONDS_MAX) as stream:
+            async with self._session.open_long_poll(WATCH_PATH, body, token, IDLE_SECONDS_MAX) as stream:
                 # A leading space means that the server has compared the indexes and is waiting.
                 first_chunk = await anext(stream, b"")
                 if stream.status == 200 and first_chunk.isspace():
@@ -196,7 +196,7 @@ class _Batch:
         return result
 
     def _apply(self, entries: Sequence[WatchEntry], result: Body, started_at: float) -> None:
-        now, has_news = self._clock.monotonic(), False
+        now, has_changes = self._clock.monotonic(), False
         for entry in entries:
             index, reason = result["changed"].get(entry.name), result["refused"].get(entry.name)
             if isinstance(index, int) and index != entry.index:
@@ -213,8 +213,8 @@ class _Batch:
                     entry.notify()
             else:
                 continue
-            has_news = True
-        if has_news or (now - started_at >= STABLE_SECONDS and not result.get("ended")):
+            has_changes = True
+        if has_changes or (now - started_at >= STABLE_SECONDS and not result.get("ended")):
             self._failures = 0
         else:
             self._back_off(started_at)

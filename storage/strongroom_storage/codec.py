@@ -42,10 +42,12 @@ def unpack(packed: bytes) -> Any:
 def _is_deep(value: Any, levels: int) -> bool:
     """Return whether containers nest deeper than `levels`. msgpack has already rejected cycles and 511 levels."""
     if isinstance(value, dict):
-        return levels == 0 or any(_is_deep(item, levels - 1) for item in value.values() if isinstance(item, _NESTS))
+        return levels == 0 or any(
+            _is_deep(item, levels - 1) for item in value.values() if isinstance(item, _CONTAINER_TYPES)
+        )
     if isinstance(value, (list, tuple)):
-        return levels == 0 or any(_is_deep(item, levels - 1) for item in value if isinstance(item, _NESTS))
+        return levels == 0 or any(_is_deep(item, levels - 1) for item in value if isinstance(item, _CONTAINER_TYPES))
     return False
 
 
-_NESTS: Final = (dict, list, tuple)
+_CONTAINER_TYPES: Final = (dict, list, tuple)

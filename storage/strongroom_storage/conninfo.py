@@ -129,9 +129,9 @@ def resolve_parameters(parameters: Mapping[str, str], *, strict: bool = False) -
     if parameters.get("sslrootcert") == SYSTEM_CAS:
         sslmode = "verify-full"  # a public CA certifies any domain's owner, so only the name proves anything
     unsupported = [
-        f"connection_url requires {name}, which is not supported: {advice}"
-        for name, (harmless, advice) in _REQUIREMENTS.items()
-        if name in parameters and parameters[name] not in harmless
+        f"connection_url requires {name}, which is not supported: {hint}"
+        for name, (accepted_values, hint) in _REQUIREMENTS.items()
+        if name in parameters and parameters[name] not in accepted_values
     ]
     return Conninfo(
         hosts=_pair_hosts(parameters.get("host", ""), parameters.get("port", ""), strict=strict),

@@ -10,12 +10,12 @@ from typing import Final
 from strongroom_storage.errors import StoreFull
 
 # A full disk, an exceeded quota and a file size limit. None corrupts data, and all can clear without a restart.
-_FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+_DISK_FULL_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 def is_disk_full_error(error: BaseException | None) -> bool:
     """Return whether an error only indicates a lack of space."""
-    return isinstance(error, StoreFull) or (isinstance(error, OSError) and error.errno in _FULL)
+    return isinstance(error, StoreFull) or (isinstance(error, OSError) and error.errno in _DISK_FULL_ERRORS)
 
 
 def free_bytes(directory: Path) -> int:
@@ -59,41 +59,41 @@ def open_subdirectory(root: Path, parts: Iterable[str]) -> int:
     in a link after a check. Raises OSError with the full path of the component that failed.
     """
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-    at, handle = root, -1
+    current_path, handle = root, -1
     try:
         handle = os.open(root, flags)
         for part in parts:
-            at = at / part
+            current_path = current_path / part
             with suppress(FileExistsError):
                 os.mkdir(part, 0o700, dir_fd=handle)
                 os.fsync(handle)
-            inner = os.open(part, flags, dir_fd=handle)
+            child_handle = os.open(part, flags, dir_fd=handle)
             os.close(handle)
-            handle = inner
+            handle = child_handle
     except OSError as error:
         if handle >= 0:
             os.close(handle)
-        error.filename = str(at)
+        error.filename = str(current_path)
         raise
     return handle
 
 
 def replace_file(path: Path, content: bytes) -> None:
     """Replace a small file atomically and durably, with mode 0600."""
-    draft = path.with_name(path.name + ".new")
-    draft.unlink(missing_ok=True)  # a file left by a crash may have another mode, or be a symlink
-    handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    temporary_path = path.with_name(path.name + ".new")
+    temporary_path.unlink(missing_ok=True)  # a file left by a crash may have another mode, or be a symlink
+    handle = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
         write_all(handle, content, 0)
         os.fsync(handle)
     finally:
         os.close(handle)
-    draft.replace(path)
+    temporary_path.replace(path)
     sync_directory(path.parent)
 
 
-def write_all(handle: int, content: bytes, at: int) -> None:
+def write_all(handle: int, content: bytes, offset: int) -> None:
     """Write all of `content` at an offset. A full disk can cause a short write and fail only on the next call."""
     written = 0
     while written < len(content):
-        written += os.pwrite(handle, content[written:] if written else content, at + written)
+        written += os.pwrite(handle, content[written:] if written else content, offset + written)

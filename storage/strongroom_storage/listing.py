@@ -1,7 +1,7 @@
 """List keys in order, one level deep or recursively, without loading an entire directory.
 
 `/` sorts just before `0`, so all keys under `a/` lie in [`a/`, `a0`), and one seek skips a subdirectory of any size.
-Leaf names are read in batches ("runs") if the store supports it, because one seek per name costs five times as much.
+Leaf names are read in batches if the store supports it, because one seek per name costs five times as much.
 """
 
 from bisect import bisect_left
@@ -11,20 +11,20 @@ from strongroom_storage.backend import KeyScanner, RecordScanner, Seek
 from strongroom_storage.entry import INDEX
 from strongroom_storage.errors import KeyTooLong
 
-_PAST_FOLDER = b"0"
+_AFTER_SLASH = b"0"
 _JUST_AFTER = b"\x00"
-_FIRST = b"\x01"  # internal keys start with NUL and are never listed
+_FIRST_DATA_KEY = b"\x01"  # internal keys start with NUL and are never listed
 _POSITION_BYTES_MAX = 511  # the longest key that LMDB can seek
 
 # The first and the largest batch size. The part of a batch after a subdirectory is wasted, so batches start small, and
 # only after two consecutive leaf names.
-_RUN_KEYS_MIN = 4
-_RUN_KEYS_MAX = 64  # the last batch overshoots by half of this on average, and reading keys dominates the cost
-_RUN_AFTER = 2
+_BATCH_KEYS_MIN = 4
+_BATCH_KEYS_MAX = 64  # the last batch overshoots by half of this on average, and reading keys dominates the cost
+_BATCH_AFTER_LEAVES = 2
 
 
 def list_page(
-    seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, run: KeyScanner | None = None
+    seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, scan: KeyScanner | None = None
 ) -> list[str]:
     """Return the sorted names directly under `prefix` that follow `after`: keys as `a`, directories as `dir/`.
 
@@ -34,11 +34,11 @@ def list_page(
     names: list[str] = []
     skip = len(prefix)
     position = _compute_start_position(prefix, after)
-    plain = 0
+    leaf_count = 0
     while len(names) != limit:
-        if plain == _RUN_AFTER and run is not None:
-            position = _append_batches(run, prefix, position, names, limit)
-            plain = 0
+        if leaf_count == _BATCH_AFTER_LEAVES and scan is not None:
+            position = _append_batches(scan, prefix, position, names, limit)
+            leaf_count = 0
             continue
         key = seek(position)
         if key is None or not key.startswith(prefix):
@@ -47,34 +47,34 @@ def list_page(
         if slash < 0:
             names.append(key[skip:].decode())
             position = key + _JUST_AFTER
-            plain += 1
+            leaf_count += 1
         else:
             names.append(key[skip : slash + 1].decode())
-            position = key[:slash] + _PAST_FOLDER
-            plain = 0
+            position = key[:slash] + _AFTER_SLASH
+            leaf_count = 0
     return names
 
 
-def _append_batches(run: KeyScanner, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
+def _append_batches(scan: KeyScanner, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
     """Append names from `position` up to a subdirectory, the end or the limit. Return the position to resume at."""
-    end = prefix[:-1] + _PAST_FOLDER if prefix else b"\xff"
-    following, tail_of, count = run(position), itemgetter(slice(len(prefix), None)), _RUN_KEYS_MIN
+    end = prefix[:-1] + _AFTER_SLASH if prefix else b"\xff"
+    read_batch, strip_prefix, count = scan(position), itemgetter(slice(len(prefix), None)), _BATCH_KEYS_MIN
     while len(names) != limit:
-        keys = following(count if limit < 0 else min(count, limit - len(names)))
+        keys = read_batch(count if limit < 0 else min(count, limit - len(names)))
         is_last = not keys or keys[-1] >= end
-        tails = list(map(tail_of, keys[: bisect_left(keys, end)] if is_last else keys))
+        tails = list(map(strip_prefix, keys[: bisect_left(keys, end)] if is_last else keys))
         if not tails:
             return end
         text = b"\0".join(tails).decode()  # no key contains NUL, so one decode covers the batch
         if "/" in text:
-            plain = next(at for at, tail in enumerate(tails) if b"/" in tail)
-            names += [tail.decode() for tail in tails[:plain]]
-            return keys[plain]
+            leaf_count = next(tail_index for tail_index, tail in enumerate(tails) if b"/" in tail)
+            names += [tail.decode() for tail in tails[:leaf_count]]
+            return keys[leaf_count]
         names += text.split("\0")
         if is_last:
             return end
         position = keys[-1] + _JUST_AFTER
-        count = min(4 * count, _RUN_KEYS_MAX)
+        count = min(4 * count, _BATCH_KEYS_MAX)
     return position
 
 
@@ -92,74 +92,74 @@ def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list
     return keys
 
 
-def walk_all(run: KeyScanner, prefix: bytes, after: bytes = b"") -> list[str]:
+def walk_all(scan: KeyScanner, prefix: bytes, after: bytes = b"") -> list[str]:
     """Return what `walk` returns without a limit, but read the keys in batches."""
     names: list[str] = []
-    end = prefix[:-1] + _PAST_FOLDER if prefix else b"\xff"
-    following = run(prefix + after if after.endswith(b"/") else _compute_start_position(prefix, after))
-    tail_of = itemgetter(slice(len(prefix), None))
+    end = prefix[:-1] + _AFTER_SLASH if prefix else b"\xff"
+    read_batch = scan(prefix + after if after.endswith(b"/") else _compute_start_position(prefix, after))
+    strip_prefix = itemgetter(slice(len(prefix), None))
     while True:
-        keys = following(_RUN_KEYS_MAX)
-        inside = bisect_left(keys, end)
-        names += map(bytes.decode, map(tail_of, keys[:inside]))
-        if inside < _RUN_KEYS_MAX:
+        keys = read_batch(_BATCH_KEYS_MAX)
+        end_index = bisect_left(keys, end)
+        names += map(bytes.decode, map(strip_prefix, keys[:end_index]))
+        if end_index < _BATCH_KEYS_MAX:
             return names
 
 
-def count(run: KeyScanner, prefix: bytes) -> int:
+def count(scan: KeyScanner, prefix: bytes) -> int:
     """Count the keys at any depth under `prefix`."""
-    total, following, end = 0, run(prefix), prefix[:-1] + _PAST_FOLDER
+    total, read_batch, end = 0, scan(prefix), prefix[:-1] + _AFTER_SLASH
     while True:
-        run_length = bisect_left(following(_RUN_KEYS_MAX), end)
+        run_length = bisect_left(read_batch(_BATCH_KEYS_MAX), end)
         total += run_length
-        if run_length < _RUN_KEYS_MAX:
+        if run_length < _BATCH_KEYS_MAX:
             return total
 
 
-def map_record_indexes(run: RecordScanner, prefix: bytes) -> dict[str, int]:
+def map_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[str, int]:
     """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
     indexes_by_key: dict[str, int] = {}
-    following, end = run(prefix), prefix[:-1] + _PAST_FOLDER
-    tail_of, first = itemgetter(slice(len(prefix), None)), itemgetter(0)
-    while records := following(_RUN_KEYS_MAX):
+    read_batch, end = scan(prefix), prefix[:-1] + _AFTER_SLASH
+    strip_prefix, first = itemgetter(slice(len(prefix), None)), itemgetter(0)
+    while records := read_batch(_BATCH_KEYS_MAX):
         # Every change of a mount or quota scans its whole table, so no Python code runs for each record.
         keys, values = zip(*records, strict=True)
-        inside = bisect_left(keys, end)
-        names = map(bytes.decode, map(tail_of, keys[:inside]))
+        end_index = bisect_left(keys, end)
+        names = map(bytes.decode, map(strip_prefix, keys[:end_index]))
         indexes_by_key.update(zip(names, map(first, map(INDEX.unpack_from, values)), strict=False))
-        if inside < _RUN_KEYS_MAX:
+        if end_index < _BATCH_KEYS_MAX:
             break
     return indexes_by_key
 
 
-def map_record_stamps(run: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:
+def map_raw_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:
     """Map each key at any depth under `prefix` to the index of its last change, and decode neither."""
-    stamps: dict[bytes, bytes] = {}
-    following, end, size = run(prefix), prefix[:-1] + _PAST_FOLDER, INDEX.size
+    indexes: dict[bytes, bytes] = {}
+    read_batch, end, size = scan(prefix), prefix[:-1] + _AFTER_SLASH, INDEX.size
     while True:
-        records = following(_RUN_KEYS_MAX)
-        inside = bisect_left(records, (end,))
-        for key, record in records[:inside]:
-            stamps[key] = record[:size]
-        if inside < _RUN_KEYS_MAX:
-            return stamps
+        records = read_batch(_BATCH_KEYS_MAX)
+        end_index = bisect_left(records, (end,))
+        for key, record in records[:end_index]:
+            indexes[key] = record[:size]
+        if end_index < _BATCH_KEYS_MAX:
+            return indexes
 
 
 def encode_page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
     """Return the encoded key prefix of the directory `path` and the encoded name `after`. Raises KeyTooLong."""
-    folder = (prefix + path).encode("utf-8", "surrogatepass")
-    if folder and not folder.endswith(b"/"):
-        folder += b"/"
+    directory = (prefix + path).encode("utf-8", "surrogatepass")
+    if directory and not directory.endswith(b"/"):
+        directory += b"/"
     start = after.encode("utf-8", "surrogatepass")
-    if len(folder) + len(start) >= _POSITION_BYTES_MAX:
+    if len(directory) + len(start) >= _POSITION_BYTES_MAX:
         raise KeyTooLong("the path to list is too long")
-    return folder, start
+    return directory, start
 
 
 def _compute_start_position(prefix: bytes, after: bytes) -> bytes:
     """Return the first position that can hold a name greater than `after`."""
     if not after:
-        return prefix or _FIRST
+        return prefix or _FIRST_DATA_KEY
     if after.endswith(b"/"):
-        return prefix + after[:-1] + _PAST_FOLDER
+        return prefix + after[:-1] + _AFTER_SLASH
     return prefix + after + _JUST_AFTER

@@ -48,8 +48,8 @@ class Overlay:
             return None
         if self._order is None:
             self._order = SortedList(self.values)
-        at = self._order.bisect_left(key)
-        return self._order[at] if at < len(self._order) else None
+        position = self._order.bisect_left(key)
+        return self._order[position] if position < len(self._order) else None
 
 
 def merge_seekers(base: Seek, *overlays: Overlay) -> Seek:

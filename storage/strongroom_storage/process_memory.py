@@ -28,8 +28,8 @@ def require_lockable_memory() -> None:
 
     Under a limit, locking would succeed at first, but growing the store's memory map would fail later.
     """
-    soft, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
-    if soft != resource.RLIM_INFINITY and not _has_capability(_CAP_IPC_LOCK):
+    soft_limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    if soft_limit != resource.RLIM_INFINITY and not _has_capability(_CAP_IPC_LOCK):
         raise MemoryLockFailed("neither CAP_IPC_LOCK nor an unlimited RLIMIT_MEMLOCK")
 
 

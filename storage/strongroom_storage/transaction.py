@@ -32,7 +32,7 @@ DELETE_TREE_KEYS_MAX: Final = 10_000
 _TENANT_KEYS: Final = TENANT_PREFIX.encode()
 
 
-class _Work:
+class _TransactionState:
     """The state that all views of one transaction share."""
 
     __slots__ = ("bytes", "committed", "decoded", "has_tenant_keys", "is_open", "writes")
@@ -52,49 +52,49 @@ class Transaction:
     exception inside the block discards all writes.
     """
 
-    __slots__ = ("_barrier", "_prefix", "_work")
+    __slots__ = ("_barrier", "_prefix", "_state")
 
-    def __init__(self, barrier: "Barrier", prefix: str, work: _Work | None = None) -> None:
-        if work is None:
+    def __init__(self, barrier: "Barrier", prefix: str, state: _TransactionState | None = None) -> None:
+        if state is None:
             barrier.admit(prefix)
         self._barrier = barrier
         self._prefix = prefix
-        self._work = work or _Work()
+        self._state = state or _TransactionState()
 
     def __enter__(self) -> Self:
         """Enter the block. Raises TransactionClosed if the transaction is already open or submitted."""
-        if self._work.is_open or self._work.committed is not None:
+        if self._state.is_open or self._state.committed is not None:
             raise TransactionClosed("a transaction has one block")
-        self._work.is_open = True
+        self._state.is_open = True
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Encrypt and queue the writes, or discard them if the block raised."""
-        work = self._work
-        if work.has_tenant_keys and kind is None:
+        state = self._state
+        if state.has_tenant_keys and kind is None:
             self._complete_tenant_write()
-        work.is_open = False
+        state.is_open = False
         if kind is not None:
-            work.writes.clear()
-        elif work.writes.values:
-            work.committed = self._barrier.submit(work.writes.values, work.decoded)
+            state.writes.clear()
+        elif state.writes.values:
+            state.committed = self._barrier.submit(state.writes.values, state.decoded)
 
     def _complete_tenant_write(self) -> None:
         """Let the barrier's hook add its records, or reject the whole transaction."""
         try:
-            self._barrier.run_tenant_write_hooks(Transaction(self._barrier, "", self._work))
+            self._barrier.run_tenant_write_hooks(Transaction(self._barrier, "", self._state))
         except BaseException:
-            self._work.is_open = False
-            self._work.writes.clear()
+            self._state.is_open = False
+            self._state.writes.clear()
             raise
 
     def list_size_changes(self) -> list[tuple[str, int, int]]:
         """Return each full key that was written, with its value's size before and after; -1 means absent."""
         in_flight, get_record = self._barrier.in_flight.values, self._barrier.backend.get
         changes = []
-        for key, value in self._work.writes.values.items():
+        for key, value in self._state.writes.values.items():
             if key in in_flight:
                 before = -1 if (previous := in_flight[key]) is None else len(previous)
             else:
@@ -105,13 +105,13 @@ class Transaction:
     @property
     def has_written(self) -> bool:
         """Return whether the block has exited and queued a write."""
-        return self._work.committed is not None
+        return self._state.committed is not None
 
     def get(self, path: str) -> bytes | None:
         """Return the value at a path as this transaction sees it, or None."""
         self._require_open()
         key = encode_key(self._prefix + path)
-        for overlay in (self._work.writes, self._barrier.in_flight):
+        for overlay in (self._state.writes, self._barrier.in_flight):
             if key in overlay.values:
                 return overlay.values[key]
         return self._barrier.read(key)
@@ -121,7 +121,7 @@ class Transaction:
         self._require_open()
         full = self._prefix + path
         key = full.encode("utf-8", "surrogatepass")  # an invalid key is in no overlay, and is rejected below
-        for overlay in (self._work.writes, self._barrier.in_flight):
+        for overlay in (self._state.writes, self._barrier.in_flight):
             if key in overlay.values:
                 value = overlay.values[key]
                 return None if value is None else decode(value)
@@ -130,20 +130,20 @@ class Transaction:
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
         seek, (prefix, start) = self._create_seeker(), listing.encode_page_start(self._prefix, path, after)
-        overlays = (self._work.writes, self._barrier.in_flight)
+        overlays = (self._state.writes, self._barrier.in_flight)
         if limit < 0 and not any(listing.walk(overlay.seek, prefix, limit=1) for overlay in overlays):
-            return listing.list_page(seek, prefix, start, run=self._barrier.backend.scan_keys)  # reads keys in batches
+            return listing.list_page(seek, prefix, start, scan=self._barrier.backend.scan_keys)  # reads keys in batches
         return listing.list_page(seek, prefix, start, limit)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List keys like `StorageView.walk`, including unapplied writes."""
         return listing.walk(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
 
-    def unapplied(self, folder: str) -> list[str]:
+    def unapplied(self, directory: str) -> list[str]:
         """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
         self._require_open()
-        prefix, _ = listing.encode_page_start(self._prefix, folder, "")
-        overlays = (self._work.writes, self._barrier.in_flight)
+        prefix, _ = listing.encode_page_start(self._prefix, directory, "")
+        overlays = (self._state.writes, self._barrier.in_flight)
         return sorted({key for overlay in overlays for key in listing.walk(overlay.seek, prefix)})
 
     def put(self, path: str, value: bytes) -> None:
@@ -159,7 +159,7 @@ class Transaction:
         new value.
         """
         self.put(path, value)
-        self._work.decoded.append((self._prefix + path, value, decode, decoded))
+        self._state.decoded.append((self._prefix + path, value, decode, decoded))
 
     def delete(self, path: str) -> None:
         """Delete a key; not an error if it is absent."""
@@ -168,43 +168,43 @@ class Transaction:
     def delete_tree(self, path: str, limit: int = DELETE_TREE_KEYS_MAX) -> int:
         """Delete the first `limit` keys below a path and return their number: fewer than `limit` means all are gone."""
         keys = self.walk(path, limit=limit)
-        folder = path if not path or path.endswith("/") else path + "/"
+        directory = path if not path or path.endswith("/") else path + "/"
         for key in keys:
-            self._write(folder + key, None)
+            self._write(directory + key, None)
         return len(keys)
 
     def at(self, other: "StorageView") -> "Transaction":
         """Return this transaction scoped to another view, so that one commit can span several views."""
         self._require_open()
-        return Transaction(self._barrier, other.prefix, self._work)
+        return Transaction(self._barrier, other.prefix, self._state)
 
     async def commit(self) -> int:
         """Wait until the change is durable and applied on this node. Return its index, or 0 if nothing was written.
 
         Raises CommitUnknown if the log failed in the meantime. Canceling the wait does not roll the change back.
         """
-        work = self._work
-        if work.is_open:
+        state = self._state
+        if state.is_open:
             raise TransactionClosed("commit comes after the block")
-        if work.committed is None:
+        if state.committed is None:
             return 0
-        return await work.committed
+        return await state.committed
 
     def _write(self, path: str, value: bytes | None) -> None:
         self._require_open()
         key = encode_value_key(self._prefix + path)
-        work = self._work
-        work.bytes += len(key) + (0 if value is None else len(value))
-        if work.bytes > TRANSACTION_BYTES_MAX:
+        state = self._state
+        state.bytes += len(key) + (0 if value is None else len(value))
+        if state.bytes > TRANSACTION_BYTES_MAX:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
-        work.writes.set(key, value)
+        state.writes.set(key, value)
         if key.startswith(_TENANT_KEYS):
-            work.has_tenant_keys = True
+            state.has_tenant_keys = True
 
     def _create_seeker(self) -> Seek:
         self._require_open()
-        return merge_seekers(self._barrier.backend.create_seeker(), self._work.writes, self._barrier.in_flight)
+        return merge_seekers(self._barrier.backend.create_seeker(), self._state.writes, self._barrier.in_flight)
 
     def _require_open(self) -> None:
-        if not self._work.is_open:
+        if not self._state.is_open:
             raise TransactionClosed("a transaction is used inside its block only")

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class Known(NamedTuple, Generic[T]):
+class DecodedRecord(NamedTuple, Generic[T]):
     """A decoded value with the index of its last change.
 
     `store` counts replacements of the entire store, because a restored record may reuse another record's index.
@@ -25,11 +25,11 @@ class Known(NamedTuple, Generic[T]):
     value: T
 
 
-class FolderState(NamedTuple):
-    """The keys under a prefix at one time, for `StorageView.list_changes`. `store` is as in `Known`."""
+class PrefixState(NamedTuple):
+    """The keys under a prefix at one time, for `StorageView.list_changes`. `store` is as in `DecodedRecord`."""
 
     store: int
-    stamps: Mapping[bytes, bytes]
+    indexes: Mapping[bytes, bytes]
 
 
 class StorageView:
@@ -127,41 +127,43 @@ class StorageView:
         """
         return self._barrier.all_read(number)
 
-    def table(self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, Known[T]]) -> dict[str, Known[T]]:
+    def table(
+        self, directory: str, decode: Callable[[bytes], T], previous: Mapping[str, DecodedRecord[T]]
+    ) -> dict[str, DecodedRecord[T]]:
         """Decode every value at any depth under a prefix, for tables that are held entirely in memory.
 
-        Unchanged entries are reused from `known`, a previous result, which is much cheaper than decoding them.
+        Unchanged entries are reused from `previous`, a previous result, which is much cheaper than decoding them.
         """
         self._barrier.require_unsealed()
         store, loaded_records = self._barrier.keys.replacements, {}
-        start = listing.encode_page_start(self.prefix, folder, "")[0]
+        start = listing.encode_page_start(self.prefix, directory, "")[0]
         for path, index in listing.map_record_indexes(self._backend.scan_records, start).items():
-            entry = known.get(path)
+            entry = previous.get(path)
             if entry is None or entry.changed != index or entry.store != store:
-                entry = Known(store, index, decode(self.get(folder + path) or b""))
+                entry = DecodedRecord(store, index, decode(self.get(directory + path) or b""))
             loaded_records[path] = entry
         return loaded_records
 
-    def list_changes(self, folder: str, before: FolderState | None) -> tuple[list[str], FolderState]:
+    def list_changes(self, directory: str, before: PrefixState | None) -> tuple[list[str], PrefixState]:
         """Return the keys under a prefix that were written or deleted since `before`, and the current state.
 
         This takes half as long as `table`, and lets the caller update what it derived instead of rebuilding it.
         """
         self._barrier.require_unsealed()
-        start = listing.encode_page_start(self.prefix, folder, "")[0]
-        state = FolderState(
-            self._barrier.keys.replacements, listing.map_record_stamps(self._backend.scan_records, start)
+        start = listing.encode_page_start(self.prefix, directory, "")[0]
+        state = PrefixState(
+            self._barrier.keys.replacements, listing.map_raw_record_indexes(self._backend.scan_records, start)
         )
         if before is not None and before.store == state.store:
-            changed = {key for key, _ in state.stamps.items() ^ before.stamps.items()}
+            changed = {key for key, _ in state.indexes.items() ^ before.indexes.items()}
         else:
-            changed = {*state.stamps, *(before.stamps if before else ())}
+            changed = {*state.indexes, *(before.indexes if before else ())}
         return [key[len(start) :].decode() for key in sorted(changed)], state
 
-    def count(self, folder: str) -> int:
+    def count(self, directory: str) -> int:
         """Count the keys at any depth under a prefix without listing them."""
         self._barrier.require_unsealed()
-        return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, folder, "")[0])
+        return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, directory, "")[0])
 
     def within(self, path: str) -> "StorageView":
         """Return a nested view. `path` must end with a slash."""

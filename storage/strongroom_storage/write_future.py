@@ -14,7 +14,7 @@ class WriteFuture:
     It can be awaited any number of times. Canceling a waiter affects neither the write nor other waiters.
     """
 
-    __slots__ = ("_callbacks", "_index", "_woken", "error", "is_settled")
+    __slots__ = ("_callbacks", "_index", "_waiters", "error", "is_settled")
 
     def __init__(self) -> None:
         self.is_settled = False
@@ -22,7 +22,7 @@ class WriteFuture:
         self.error: BaseException | None = None
         """The error if the write failed. Only `fail` sets it."""
         self._callbacks: list[Callable[[], object]] = []
-        self._woken: list[asyncio.Future[None]] = []
+        self._waiters: list[asyncio.Future[None]] = []
 
     def resolve(self, index: int) -> None:
         """Resolve the future: the write is durable and applied on this node at `index`."""
@@ -52,9 +52,9 @@ class WriteFuture:
     def __await__(self) -> Generator[object, None, int]:
         """Wait until the future is settled, then return the index or raise the error."""
         if not self.is_settled:
-            woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            self._woken.append(woken)
-            yield from woken
+            waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._waiters.append(waiter)
+            yield from waiter
         return self.result()
 
     def _notify_waiters(self) -> None:
@@ -62,7 +62,7 @@ class WriteFuture:
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:
             callback()
-        for woken in self._woken:
-            if not woken.done():  # otherwise the waiter was canceled
-                woken.set_result(None)
-        self._woken.clear()
+        for waiter in self._waiters:
+            if not waiter.done():  # otherwise the waiter was canceled
+                waiter.set_result(None)
+        self._waiters.clear()

@@ -227,7 +227,7 @@ def test_request_is_sent_over_a_unix_socket(tmp_path: Path) -> None:
 
 def test_dry_run_sends_only_requests_that_are_exempt(vault: FakeVault) -> None:
     vault.answer("GET", "a", {"data": {}})
-    client = SyncClient(Settings(address=vault.address), "hvs.secret", is_dry=True)
+    client = SyncClient(Settings(address=vault.address), "hvs.secret", is_dry_run=True)
     client.call("GET", "a", ignore_dry_run=True)
     with pytest.raises(DryRun) as shown:
         client.call("PUT", "kv/$HOME/`x`", {"v": "it's"})
@@ -240,7 +240,7 @@ def test_dry_run_sends_only_requests_that_are_exempt(vault: FakeVault) -> None:
 
 
 def test_shell_characters_in_headers_are_escaped(vault: FakeVault) -> None:
-    client = SyncClient(Settings(address=vault.address, headers=(("Foo", '"$(id)`'),)), "", is_dry=True)
+    client = SyncClient(Settings(address=vault.address, headers=(("Foo", '"$(id)`'),)), "", is_dry_run=True)
     with pytest.raises(DryRun) as shown:
         client.call("GET", "a")
     assert '-H "Foo: \\"\\$(id)\\`"' in format_curl_command(shown.value.request, "vault")

@@ -82,11 +82,11 @@ def test_list_page_scans_keys_in_batches_between_subdirectories() -> None:
 
         return count_keys
 
-    names = listing.list_page(create_seeker(keys), b"p/", run=scan)
+    names = listing.list_page(create_seeker(keys), b"p/", scan=scan)
     assert names == sorted([f"{n:04}" for n in range(2000)] + ["1000/"])
     assert len(batch_sizes) < 50
     assert sum(batch_sizes) < 2200  # one batch in the subdirectory and one past the end are wasted
-    assert listing.list_page(create_seeker(keys), b"p/", limit=700, run=scan) == names[:700]
+    assert listing.list_page(create_seeker(keys), b"p/", limit=700, scan=scan) == names[:700]
 
 
 def test_reserved_keys_are_never_listed() -> None:

@@ -129,7 +129,7 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
             token = credential.get_token(scope)
     except (exceptions.AzureError, ValueError, OSError) as error:
         transport_errors = (exceptions.ServiceRequestError, exceptions.ServiceResponseError)
-        is_transient = any(isinstance(each, transport_errors) for each in (error, error.__cause__))
+        is_transient = any(isinstance(cause, transport_errors) for cause in (error, error.__cause__))
         kind = AzureIdentityUnreachable if is_transient else CredentialsUnavailable
         raise kind(f"cannot obtain an Azure token with {source}: {_shorten(error)}") from None
     return token.token, token.expires_on - time.time()

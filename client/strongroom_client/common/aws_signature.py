@@ -25,11 +25,17 @@ class AWSKeys:
 
 
 def sign_request(
-    keys: AWSKeys, service: str, region: str, url: str, body: bytes, now: float, more: Mapping[str, str] | None = None
+    keys: AWSKeys,
+    service: str,
+    region: str,
+    url: str,
+    body: bytes,
+    now: float,
+    extra_headers: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Return all headers of a signed POST to a URL without path or query. Headers in `more` are signed too."""
-    stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
-    headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, "X-Amz-Date": stamp, **(more or {})}
+    """Return all headers of a signed POST to a URL without path or query. Headers in `extra_headers` are signed too."""
+    timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
+    headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, "X-Amz-Date": timestamp, **(extra_headers or {})}
     if keys.session_token:
         headers["X-Amz-Security-Token"] = keys.session_token
     lines = sorted((name.lower(), " ".join(value.split())) for name, value in headers.items())
@@ -37,11 +43,11 @@ def sign_request(
     canonical = "\n".join(
         ("POST", "/", "", *(f"{name}:{value}" for name, value in lines), "", names, hashlib.sha256(body).hexdigest())
     )
-    scope = f"{stamp[:8]}/{region}/{service}/aws4_request"
+    scope = f"{timestamp[:8]}/{region}/{service}/aws4_request"
     signature = f"AWS4{keys.secret_key}".encode()
     for part in (
         *scope.split("/"),
-        "\n".join((ALGORITHM, stamp, scope, hashlib.sha256(canonical.encode()).hexdigest())),
+        "\n".join((ALGORITHM, timestamp, scope, hashlib.sha256(canonical.encode()).hexdigest())),
     ):
         signature = hmac.digest(signature, part.encode(), "sha256")
     credential = f"Credential={keys.access_key}/{scope}"

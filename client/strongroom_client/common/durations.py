@@ -37,8 +37,8 @@ def parse_duration(text: str) -> int:
         part = _PART.match(body, position)
         if part is None:
             break
-        whole, fraction, unit = part.group(1), part.group(2) or "", _UNITS[part.group(3)]
-        total += int(whole or 0) * unit
+        integer_part, fraction, unit = part.group(1), part.group(2) or "", _UNITS[part.group(3)]
+        total += int(integer_part or 0) * unit
         if fraction:
             total += int(fraction) * unit // 10 ** len(fraction)
         position = part.end()
@@ -56,8 +56,8 @@ def format_duration(nanoseconds: int) -> str:
     for unit, name in ((MICROSECOND, "ns"), (MILLISECOND, "µs"), (SECOND, "ms")):
         if nanoseconds < unit:
             return _format_decimal(nanoseconds, max(unit // 1_000, 1)) + name
-    minutes, rest = divmod(nanoseconds, MINUTE)
-    seconds = _format_decimal(rest, SECOND) + "s"
+    minutes, remainder = divmod(nanoseconds, MINUTE)
+    seconds = _format_decimal(remainder, SECOND) + "s"
     if not minutes:
         return seconds
     hours, minutes = divmod(minutes, 60)
@@ -65,11 +65,11 @@ def format_duration(nanoseconds: int) -> str:
 
 
 def _format_decimal(amount: int, unit: int) -> str:
-    whole, rest = divmod(amount, unit)
-    if not rest:
-        return str(whole)
+    integer_part, remainder = divmod(amount, unit)
+    if not remainder:
+        return str(integer_part)
     digits = len(str(unit)) - 1
-    return f"{whole}.{str(rest).rjust(digits, '0').rstrip('0')}"
+    return f"{integer_part}.{str(remainder).rjust(digits, '0').rstrip('0')}"
 
 
 def humanize(nanoseconds: int) -> str:

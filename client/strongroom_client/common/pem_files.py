@@ -11,20 +11,20 @@ _NAMES: Final = {CERTIFICATE: "certificate", KEY: "private key"}
 _BYTES_MAX: Final = 1 << 20
 
 
-def diagnose_pem_file(path: str | os.PathLike[str], wanted: str) -> str:
-    """Return an error message that starts with the path, or "" if the file holds PEM of the wanted type."""
+def diagnose_pem_file(path: str | os.PathLike[str], pem_type: str) -> str:
+    """Return an error message that starts with the path, or "" if the file holds PEM of this type."""
     try:
         with open(path, "rb") as file:  # noqa: PTH123  -- the CLI imports this module, and pathlib adds 5 ms
             data = file.read(_BYTES_MAX)
     except OSError as error:
         return f"{path}: {error.strerror}"
-    return diagnose_pem(data, str(path), wanted)
+    return diagnose_pem(data, str(path), pem_type)
 
 
-def diagnose_pem(data: bytes, name: str, wanted: str) -> str:
+def diagnose_pem(data: bytes, name: str, pem_type: str) -> str:
     """Check bytes that were already read, like `diagnose_pem_file`. `name` identifies their source."""
     labels = [label.decode() for label in _LABEL.findall(data)]
-    if any(label.endswith(wanted) for label in labels):
+    if any(label.endswith(pem_type) for label in labels):
         return ""
     if not data.strip():
         reason = "it is empty"
@@ -35,5 +35,5 @@ def diagnose_pem(data: bytes, name: str, wanted: str) -> str:
     elif data.startswith(b"\x30"):
         reason = "it is DER, which openssl turns into PEM"
     else:
-        reason = f'no line begins with "-----BEGIN {wanted}-----"'
-    return f"{name}: no {_NAMES[wanted]} in PEM: {reason}"
+        reason = f'no line begins with "-----BEGIN {pem_type}-----"'
+    return f"{name}: no {_NAMES[pem_type]} in PEM: {reason}"

@@ -59,12 +59,14 @@ def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEM
             records.append(_read_record(destination))
         except NotReusable as error:  # this destination may belong to another request
             reason = str(error)
-    bundles = [each for record in records for each in record.certificates if each.request_digest == request_digest]
+    bundles = [
+        bundle for record in records for bundle in record.certificates if bundle.request_digest == request_digest
+    ]
     if not bundles:
         if records and not reason:
             reason = "the path, the arguments or the server changed, or the key is not stored as PEM"
         raise NotReusable(reason)
-    bundle = max(bundles, key=lambda each: each.not_after)
+    bundle = max(bundles, key=lambda bundle: bundle.not_after)
     for path in (unquote(path, errors="surrogateescape") for record in records for path in record.files):
         with suppress(OSError):
             if key := find_private_key(read_regular_file(Path(path))[0], bundle.key_digest):

@@ -18,7 +18,7 @@ from strongroom_client.subscription import Subscription
 from strongroom_client.watcher import Watcher
 from strongroom_node.agent.auto_auth import AutoAuth
 from strongroom_node.agent.errors import AgentFailed, describe_error
-from strongroom_node.agent.fetch import Fetched, Fetcher
+from strongroom_node.agent.fetch import Fetcher, FetchResult
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.template import Dependency, DependencyValue, PEMBundle, PKICertificate, SecretWrite
 from strongroom_node.agent.template.local import LocalError
@@ -36,7 +36,7 @@ class _Entry:
     dependency: Dependency
     task: asyncio.Task[None] | None = None
     outdated: asyncio.Event = field(default_factory=asyncio.Event)
-    fetched: Fetched | None = None
+    fetch_result: FetchResult | None = None
     watch_path: str = ""
     subscription: Subscription | None = None
     failures: int = 0
@@ -108,7 +108,7 @@ class DependencyStore:
     def _handle_login(self) -> None:
         """Repeat the writes whose results end with the old token, and retry what failed with that token."""
         for entry in self._entries.values():
-            if entry.failures or (entry.fetched is not None and entry.fetched.ends_with_token):
+            if entry.failures or (entry.fetch_result is not None and entry.fetch_result.expires_with_token):
                 entry.outdated.set()
 
     async def _track(self, entry: _Entry) -> None:
@@ -119,62 +119,62 @@ class DependencyStore:
                     entry.outdated.clear()
                     api_path = await self._fetcher.find_api_path(entry.dependency)
                     await self._watch(entry, api_path)
-                    is_first = entry.fetched is None and not entry.failures
-                    fetched = await self._fetcher.restore(entry.dependency) if is_first else None
-                    fetched = fetched or await self._fetcher.fetch(entry.dependency, token, api_path)
+                    is_first = entry.fetch_result is None and not entry.failures
+                    fetch_result = await self._fetcher.restore(entry.dependency) if is_first else None
+                    fetch_result = fetch_result or await self._fetcher.fetch(entry.dependency, token, api_path)
                 except (ClientError, LocalError) as error:
                     is_forbidden = isinstance(error, RequestFailed) and error.status == 403
                     if not is_forbidden or await self._auth.renewer.check_token(token):
                         await wait_for_event(self._clock, entry.outdated, self._record_failure(entry, error))
                     continue
-                self._publish(entry, fetched)
-                is_leased = fetched.refresh.kind == "lease"
-                if (is_leased or fetched.ends_with_token) and token != self._auth.renewer.token:
+                self._publish(entry, fetch_result)
+                is_leased = fetch_result.refresh.kind == "lease"
+                if (is_leased or fetch_result.expires_with_token) and token != self._auth.renewer.token:
                     continue  # it expires with the previous token
-                await (self._hold_lease if is_leased else self._wait_until_due)(entry, fetched)
+                await (self._hold_lease if is_leased else self._wait_until_due)(entry, fetch_result)
         finally:
             entry.stop_watching()
 
     async def _watch(self, entry: _Entry, path: str) -> None:
         """Start watching before the first read, so that no change can fall between the read and the watch."""
-        is_leased = entry.fetched is not None and entry.fetched.refresh.kind == "lease"
+        is_leased = entry.fetch_result is not None and entry.fetch_result.refresh.kind == "lease"
         if path != entry.watch_path and not is_leased:
             entry.stop_watching()
             entry.watch_path, entry.subscription = path, self._watcher.watch_path(path, on_change=entry.outdated.set)
             await entry.outdated.wait()
             entry.outdated.clear()
 
-    def _publish(self, entry: _Entry, fetched: Fetched) -> None:
-        previous, entry.fetched, entry.expires_at = entry.fetched, fetched, math.inf
-        if isinstance(fetched.value, PEMBundle) and fetched.value.certificate:
-            entry.expires_at = self._clock.monotonic() + fetched.value.not_after - self._clock.time()
+    def _publish(self, entry: _Entry, fetch_result: FetchResult) -> None:
+        previous, entry.fetch_result, entry.expires_at = entry.fetch_result, fetch_result, math.inf
+        if isinstance(fetch_result.value, PEMBundle) and fetch_result.value.certificate:
+            entry.expires_at = self._clock.monotonic() + fetch_result.value.not_after - self._clock.time()
         if entry.failures:
             _log.info("secret recovered", secret=str(entry.dependency))
             entry.failures, entry.error = 0, ""
             self._on_status()
-        if previous is None or not fetched.is_same(previous):
+        if previous is None or not fetch_result.is_same(previous):
             _log.debug("secret changed", secret=str(entry.dependency))
-            self.values[entry.dependency] = fetched.value
+            self.values[entry.dependency] = fetch_result.value
             self._on_change(entry.dependency)
 
-    async def _wait_until_due(self, entry: _Entry, fetched: Fetched) -> None:
-        if fetched.renew_at is not None:  # wall time, which may jump, so it is checked at intervals
-            while (seconds := fetched.renew_at - self._clock.time()) > 0:
+    async def _wait_until_due(self, entry: _Entry, fetch_result: FetchResult) -> None:
+        if fetch_result.renew_at is not None:  # wall time, which may jump, so it is checked at intervals
+            while (seconds := fetch_result.renew_at - self._clock.time()) > 0:
                 if await wait_for_event(self._clock, entry.outdated, min(seconds, SLEEP_SECONDS_MAX)):
                     break
             return
-        while not await wait_for_event(self._clock, entry.outdated, fetched.refresh.delay):
-            if fetched.refresh.kind != "poll" or entry.subscription is None or not entry.subscription.is_watched:
+        while not await wait_for_event(self._clock, entry.outdated, fetch_result.refresh.delay):
+            if fetch_result.refresh.kind != "poll" or entry.subscription is None or not entry.subscription.is_watched:
                 return
 
-    async def _hold_lease(self, entry: _Entry, fetched: Fetched) -> None:
+    async def _hold_lease(self, entry: _Entry, fetch_result: FetchResult) -> None:
         entry.stop_watching()
-        earliest = self._clock.monotonic() + min(LEASE_INTERVAL_SECONDS_MIN, fetched.refresh.delay / 2)
+        earliest = self._clock.monotonic() + min(LEASE_INTERVAL_SECONDS_MIN, fetch_result.refresh.delay / 2)
         renewer = LeaseRenewer(
             self._session,
-            fetched.envelope.lease_id,
-            fetched.refresh.delay,
-            is_renewable=fetched.envelope.renewable,
+            fetch_result.envelope.lease_id,
+            fetch_result.refresh.delay,
+            is_renewable=fetch_result.envelope.renewable,
             watcher=self._watcher,
             threshold=self._runtime.config.template_config.lease_renewal_threshold,
             on_error=_log_retry,
@@ -196,8 +196,8 @@ class DependencyStore:
         if reason != entry.error:
             _log.error("cannot fetch a secret", secret=str(dependency), error=reason)
         entry.error = reason
-        if (overdue := self._clock.monotonic() - entry.expires_at) >= 0:
-            expired_at = datetime.fromtimestamp(self._clock.time() - overdue, UTC).isoformat(timespec="seconds")
+        if (overdue_seconds := self._clock.monotonic() - entry.expires_at) >= 0:
+            expired_at = datetime.fromtimestamp(self._clock.time() - overdue_seconds, UTC).isoformat(timespec="seconds")
             _log.error("the rendered secret has expired", secret=str(dependency), expired_at=expired_at)
             entry.expires_at = math.inf
         self._on_status()

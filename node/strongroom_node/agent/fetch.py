@@ -39,7 +39,7 @@ _log: Final = structlog.get_logger("agent.secret")
 
 
 @dataclass(frozen=True, slots=True)
-class Fetched:
+class FetchResult:
     """A dependency's value, and when to fetch it again."""
 
     value: DependencyValue = field(repr=False)
@@ -47,10 +47,10 @@ class Fetched:
     envelope: ResponseEnvelope = _NO_ENVELOPE
     renew_at: float | None = None
     """For a certificate, the Unix time at which to replace it. It takes precedence over `refresh`."""
-    ends_with_token: bool = False
+    expires_with_token: bool = False
     """Whether a write's result is a child token or in the cubbyhole. Leases have their own renewer."""
 
-    def is_same(self, other: "Fetched") -> bool:
+    def is_same(self, other: "FetchResult") -> bool:
         """Compare the values, ignoring the request ID that differs in every response."""
         if isinstance(self.value, Secret):
             return self.envelope._replace(request_id="") == other.envelope._replace(request_id="")
@@ -72,7 +72,7 @@ class Fetcher:
             return (await self._session.mounts.resolve(dependency.path)).to_list_path(dependency.path)
         return ""
 
-    async def fetch(self, dependency: Dependency, token: str, api_path: str) -> Fetched:
+    async def fetch(self, dependency: Dependency, token: str, api_path: str) -> FetchResult:
         """Fetch a dependency with a token, to which any lease will belong. `api_path` is from `find_api_path`."""
         match dependency:
             case SecretRead():
@@ -86,7 +86,7 @@ class Fetcher:
             case _:
                 return await self._load_local(dependency)
 
-    async def _read(self, read: SecretRead, token: str, path: str) -> Fetched:
+    async def _read(self, read: SecretRead, token: str, path: str) -> FetchResult:
         try:
             return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token))
         except NotFound as error:
@@ -95,18 +95,20 @@ class Fetcher:
                 raise
             raise NotFound(f"no secret at {path} (status 404)", status=error.status) from error
 
-    async def _write(self, write: SecretWrite, token: str) -> Fetched:
+    async def _write(self, write: SecretWrite, token: str) -> FetchResult:
         mount = await self._session.mounts.resolve(write.path)
         path, data = mount.to_data_path(write.path), dict(write.data)
         body = {"data": data} if mount.is_versioned(path) else data
-        fetched = self._parse(await self._session.request("PUT", path, body, token=token))
+        fetch_result = self._parse(await self._session.request("PUT", path, body, token=token))
         # Repeating a KV write would only add versions, and overwrite what others wrote since.
         if mount.type in ("kv", "generic"):
-            return replace(fetched, refresh=_NEVER)
-        auth = fetched.envelope.auth or {}
-        return replace(fetched, ends_with_token=mount.type == "cubbyhole" or (bool(auth) and not auth.get("orphan")))
+            return replace(fetch_result, refresh=_NEVER)
+        auth = fetch_result.envelope.auth or {}
+        return replace(
+            fetch_result, expires_with_token=mount.type == "cubbyhole" or (bool(auth) and not auth.get("orphan"))
+        )
 
-    async def _list(self, listing: SecretList, token: str, path: str) -> Fetched:
+    async def _list(self, listing: SecretList, token: str, path: str) -> FetchResult:
         try:
             keys = (await self._session.request("GET", path, query={"list": "true"}, token=token)).data().get("keys")
         except NotFound as error:
@@ -114,9 +116,9 @@ class Fetcher:
                 self._session.mounts.invalidate(listing.path)
                 raise
             keys = None
-        return Fetched(sorted(map(str, keys)) if isinstance(keys, list) else [], self._plan_poll())
+        return FetchResult(sorted(map(str, keys)) if isinstance(keys, list) else [], self._plan_poll())
 
-    async def restore(self, dependency: Dependency) -> Fetched | None:
+    async def restore(self, dependency: Dependency) -> FetchResult | None:
         """Return the certificate that an earlier run obtained for the same request, unless it is due for renewal."""
         if not isinstance(dependency, PKICertificate):
             return None
@@ -130,7 +132,7 @@ class Fetcher:
         else:
             renew_at = compute_certificate_renewal(bundle.not_before, bundle.not_after, clock.random())
             if renew_at > clock.time():
-                return Fetched(bundle, _NEVER, renew_at=renew_at)
+                return FetchResult(bundle, _NEVER, renew_at=renew_at)
             reason = "it is due for renewal"
         if reason:
             _log.info("issuing a new certificate", secret=str(dependency), reason=reason)
@@ -141,7 +143,7 @@ class Fetcher:
         description = json.dumps([settings.address, settings.namespace, request.path, request.data])
         return hashlib.sha256(description.encode()).hexdigest()
 
-    async def _issue_certificate(self, request: PKICertificate, token: str) -> Fetched:
+    async def _issue_certificate(self, request: PKICertificate, token: str) -> FetchResult:
         from strongroom_node.agent.template.certificates import bundle_from_secret  # noqa: PLC0415
 
         response = await self._session.request("PUT", request.path, dict(request.data), token=token)
@@ -150,21 +152,21 @@ class Fetcher:
             raise ResponseInvalid("the response contains no certificate in PEM format")
         clock = self._runtime.clock
         if bundle.not_after <= clock.time():  # only a CA, or this host's clock is wrong: do not issue in a loop
-            return Fetched(bundle, self._plan_poll())
+            return FetchResult(bundle, self._plan_poll())
         # From now and not from `not_before`, which is backdated and would make a short certificate due at once.
         renew_at = compute_certificate_renewal(clock.time(), bundle.not_after, clock.random())
-        return Fetched(bundle, _NEVER, renew_at=renew_at)
+        return FetchResult(bundle, _NEVER, renew_at=renew_at)
 
-    async def _load_local(self, dependency: LocalDependency) -> Fetched:
+    async def _load_local(self, dependency: LocalDependency) -> FetchResult:
         value = await asyncio.to_thread(load_local, dependency)
         if isinstance(dependency, FileContents):
-            return Fetched(value, Refresh("poll", FILE_POLL_SECONDS))
-        return Fetched(value, _NEVER if isinstance(dependency, PluginOutput) else self._plan_poll())
+            return FetchResult(value, Refresh("poll", FILE_POLL_SECONDS))
+        return FetchResult(value, _NEVER if isinstance(dependency, PluginOutput) else self._plan_poll())
 
-    def _parse(self, response: Response) -> Fetched:
+    def _parse(self, response: Response) -> FetchResult:
         envelope, clock = parse_envelope(response.json()), self._runtime.clock
         refresh = plan_refresh(envelope, self._runtime.config.template_config, clock.time(), clock.random())
-        return Fetched(_parse_secret(response), refresh, envelope)
+        return FetchResult(_parse_secret(response), refresh, envelope)
 
     def _plan_poll(self) -> Refresh:
         interval = self._runtime.config.template_config.static_secret_render_interval

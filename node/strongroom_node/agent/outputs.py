@@ -70,9 +70,9 @@ def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:
     """Combine the writes to each path into one, so that a certificate and its appended chain appear together."""
     by_path: dict[str, FileWrite] = {}
     for write in writes:
-        earlier = by_path.get(write.path)
-        if earlier is not None and write.append:
-            by_path[write.path] = replace(write, contents=earlier.contents + write.contents, append=earlier.append)
+        previous = by_path.get(write.path)
+        if previous is not None and write.append:
+            by_path[write.path] = replace(write, contents=previous.contents + write.contents, append=previous.append)
         else:
             by_path[write.path] = write
     return list(by_path.values())

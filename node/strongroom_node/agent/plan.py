@@ -29,11 +29,11 @@ class AgentPlan:
 
 def load_plan(options: AgentOptions) -> AgentPlan:
     """Read the configuration and its templates. Nothing is written or sent."""
-    loaded = load_config(options.config_paths, options.environ, options.program)
-    config = apply_overrides(loaded.config, options)
+    loaded_config = load_config(options.config_paths, options.environ, options.program)
+    config = apply_overrides(loaded_config.config, options)
     templates, template_errors = load_templates(config)
-    errors = [*loaded.errors, *template_errors]
-    notices = [str(notice) for notice in loaded.notices]
+    errors = [*loaded_config.errors, *template_errors]
+    notices = [str(notice) for notice in loaded_config.notices]
     settings = Settings()
     try:
         settings = build_settings(config, options)
@@ -46,7 +46,7 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     if (config.log_format.lower() or "standard") not in FORMATS:
         errors.append(f'unknown log format "{config.log_format}"; use standard or json')
     # A file with an error contributes no blocks, so their absence means nothing.
-    if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded.errors)):
+    if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded_config.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
         notices.append("telemetry: metrics are not pushed; read them from a listener instead")
@@ -54,9 +54,9 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
     notices += _find_unmatched_denials(config)
     notices += [
-        f"{each.config.source} is UTF-16, so it is copied without being rendered; save it as UTF-8"
-        for each in templates
-        if _is_utf16(each.source)
+        f"{template.config.source} is UTF-16, so it is copied without being rendered; save it as UTF-8"
+        for template in templates
+        if _is_utf16(template.source)
     ]
     return AgentPlan(config, tuple(templates), settings, _build_log_settings(config), tuple(notices), tuple(errors))
 

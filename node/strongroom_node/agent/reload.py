@@ -11,17 +11,17 @@ _RELOADABLE_SETTINGS: Final = frozenset(
 )
 
 
-def merge_reloaded(running: AgentConfig, loaded: AgentConfig) -> tuple[AgentConfig, list[str]]:
+def merge_reloaded(current: AgentConfig, reloaded: AgentConfig) -> tuple[AgentConfig, list[str]]:
     """Return the configuration to continue with, and the names of the changed settings that need a restart."""
     reloadable = _RELOADABLE
-    if (running.exec is None) != (loaded.exec is None) or running.auto_auth is None:
+    if (current.exec is None) != (reloaded.exec is None) or current.auto_auth is None:
         reloadable = frozenset({"log_level"})  # the new templates would have no child process, or no token
-    settings, pending_settings = _merge(running.template_config, loaded.template_config, _RELOADABLE_SETTINGS)
-    config, pending = _merge(replace(running, template_config=loaded.template_config), loaded, reloadable)
+    settings, pending_settings = _merge(current.template_config, reloaded.template_config, _RELOADABLE_SETTINGS)
+    config, pending = _merge(replace(current, template_config=reloaded.template_config), reloaded, reloadable)
     return replace(config, template_config=settings), pending + pending_settings
 
 
-def _merge(running: Any, loaded: Any, reloadable: frozenset[str]) -> tuple[Any, list[str]]:
-    changed = [field.name for field in fields(running) if getattr(running, field.name) != getattr(loaded, field.name)]
-    merged = replace(running, **{name: getattr(loaded, name) for name in changed if name in reloadable})
+def _merge(current: Any, reloaded: Any, reloadable: frozenset[str]) -> tuple[Any, list[str]]:
+    changed = [field.name for field in fields(current) if getattr(current, field.name) != getattr(reloaded, field.name)]
+    merged = replace(current, **{name: getattr(reloaded, name) for name in changed if name in reloadable})
     return merged, [name for name in changed if name not in reloadable]

@@ -1,4 +1,4 @@
-"""The render loop: evaluate templates whose dependencies changed, wait for quiet, then deliver the output."""
+"""The render loop: evaluate templates whose dependencies changed, debounce, then deliver the output."""
 
 import asyncio
 import os
@@ -29,7 +29,7 @@ _log = structlog.get_logger("agent.template")
 class _Job:
     """The state of one template."""
 
-    loaded: LoadedTemplate
+    loaded_template: LoadedTemplate
     needs_evaluation: bool = True
     used: frozenset[Dependency] = frozenset()
     rounds: int = 0
@@ -37,7 +37,7 @@ class _Job:
     """The latest evaluation, if it was complete."""
     delivered: Result | None = field(default=None, repr=False)
     burst: Burst | None = None
-    """Set while `result` waits for quiet."""
+    """Set while the write of `result` is debounced."""
     write_at: float = 0.0
     """When to write `result` without a change: to retry a failed write, or to restore a file that was modified."""
     write_failures: int = 0
@@ -45,7 +45,7 @@ class _Job:
 
     @property
     def name(self) -> str:
-        return self.loaded.config.name
+        return self.loaded_template.config.name
 
 
 class Renderer:
@@ -75,10 +75,10 @@ class Renderer:
         """Replace the templates. One that keeps its destination keeps its leases while it still uses them."""
         previous = {job.name: job for job in self._jobs}
         self._jobs = []
-        for loaded in templates:
-            job = previous.pop(loaded.config.name, None) or _Job(loaded)
-            job.needs_evaluation |= job.loaded != loaded
-            job.loaded, job.write_at, job.rounds = loaded, 0.0, 0
+        for loaded_template in templates:
+            job = previous.pop(loaded_template.config.name, None) or _Job(loaded_template)
+            job.needs_evaluation |= job.loaded_template != loaded_template
+            job.loaded_template, job.write_at, job.rounds = loaded_template, 0.0, 0
             self._jobs.append(job)
         for name in previous:
             self._runtime.metrics.remove_gauge("template.stale", template=name)
@@ -113,14 +113,14 @@ class Renderer:
         job.needs_evaluation, job.result = False, None
         inputs = Inputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
         try:
-            result = job.loaded.template.evaluate(self._store.values, inputs)
+            result = job.loaded_template.template.evaluate(self._store.values, inputs)
         except TemplateError as error:
             # The old output stays in use, so its leases must stay valid.
             job.used = frozenset(cast("tuple[Dependency, ...]", error.used)).union(
                 job.delivered.used if job.delivered else ()
             )
             job.rounds = 0
-            self._fail(job, locate_error(job.loaded.config, error))
+            self._fail(job, locate_error(job.loaded_template.config, error))
             return
         for request in result.lost_keys:
             _log.info("issuing a new certificate", secret=str(request), reason="no file holds its private key")
@@ -133,7 +133,7 @@ class Renderer:
                 job.used = job.used.union(result.used)
             return
         job.used, job.rounds = frozenset(result.used), 0
-        if job.loaded.config.variable and b"\0" in result.output:
+        if job.loaded_template.config.variable and b"\0" in result.output:
             self._fail(job, "an environment variable cannot contain a NUL character")
             return
         job.result = result
@@ -146,11 +146,11 @@ class Renderer:
         their command runs once.
         """
         ready = [job for job in self._jobs if job.result is not None and not job.needs_evaluation]
-        bursts = [job.burst for job in ready if job.burst is not None and job.loaded.config.wait is None]
+        bursts = [job.burst for job in ready if job.burst is not None and job.loaded_template.config.wait is None]
         shared = Burst(min(b.first for b in bursts), max(b.latest for b in bursts)) if bursts else None
         deadlines = []
         for job in ready:
-            wait = job.loaded.config.wait
+            wait = job.loaded_template.config.wait
             if job.burst is None:
                 deadlines.append((job, job.write_at))
             elif wait is None or self._runtime.config.exit_after_auth:
@@ -164,8 +164,8 @@ class Renderer:
         for job in changed:
             self._runtime.metrics.increment("template.rendered")
             _log.info("template rendered", template=job.name)
-            if job.loaded.config.command is not None:
-                self._commands.submit(job.loaded.config.command, job.name)
+            if job.loaded_template.config.command is not None:
+                self._commands.submit(job.loaded_template.config.command, job.name)
         outputs = {job.name: job.delivered.output for job in self._jobs if job.delivered is not None}
         if jobs and self._on_variables is not None and len(outputs) == len(self._jobs):
             self._on_variables({name: os.fsdecode(output) for name, output in outputs.items()})
@@ -173,7 +173,7 @@ class Renderer:
     def _warn_about_output(self, job: _Job, result: Result) -> None:
         for reason in result.missing_values:
             _log.warning("the output contains <no value>", template=job.name, reason=reason)
-        for request in result.lone_keys:
+        for request in result.unpaired_keys:
             if not any(request in other.used for other in self._jobs if other is not job):
                 _log.warning(
                     "the private key from pkiCert matches no certificate of another template; "
@@ -183,7 +183,7 @@ class Renderer:
 
     async def _write(self, job: _Job) -> bool:
         """Write a job's files, and return whether its output changed."""
-        result, previous, config, runtime = job.result, job.delivered, job.loaded.config, self._runtime
+        result, previous, config, runtime = job.result, job.delivered, job.loaded_template.config, self._runtime
         if result is None:
             return False
         job.burst = None
@@ -210,7 +210,11 @@ class Renderer:
 
     def _fail(self, job: _Job, reason: str, *, is_final: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")
-        if is_final and self._runtime.config.template_config.exit_on_retry_failure and job.loaded.config.error_fatal:
+        if (
+            is_final
+            and self._runtime.config.template_config.exit_on_retry_failure
+            and job.loaded_template.config.error_fatal
+        ):
             raise AgentFailed(f"template {job.name}: {reason}")
         if reason != job.error:
             _log.error("template failed", template=job.name, error=reason)

@@ -61,7 +61,11 @@ def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time
 
 def _find_lifetime(data: Mapping[str, Any]) -> float:
     """Return the TTL of a credential that has no lease, or 0."""
-    ttls = (_get_seconds(data, ttl) for ttl, others in _LIFETIME_FIELDS.items() if all(name in data for name in others))
+    ttls = (
+        _get_seconds(data, ttl)
+        for ttl, required_fields in _LIFETIME_FIELDS.items()
+        if all(name in data for name in required_fields)
+    )
     return next(filter(None, ttls), 0.0)
 
 

@@ -48,7 +48,7 @@ class Agent:
         self._sessions: list[Session] = []
         self._parts: list[_Part] = []
         """Each runs as a task until the agent stops."""
-        self._milestones: list[asyncio.Event] = []
+        self._exit_conditions: list[asyncio.Event] = []
         """What `exit_after_auth` waits for, in order."""
         self._stopped = asyncio.Event()
         self._exit_code = 0
@@ -73,7 +73,7 @@ class Agent:
         self.auth = AutoAuth(self.runtime, config, session)
         sinks = [Sink(self.runtime, sink, self.auth) for sink in config.sinks]
         self._parts += [self.auth.run, *(sink.run for sink in sinks)]
-        self._milestones += [self.auth.has_logged_in, *(sink.written for sink in sinks)]
+        self._exit_conditions += [self.auth.has_logged_in, *(sink.written for sink in sinks)]
 
     def _add_templates(self, plan: AgentPlan, auth: AutoAuth) -> None:
         config = plan.config
@@ -90,7 +90,7 @@ class Agent:
         self._renderer = Renderer(self.runtime, store, commands, environ, on_variables)
         self._renderer.set_templates(plan.templates)
         self._parts += [store.run, self._renderer.run, commands.run]
-        self._milestones += [self._renderer.complete, commands.idle]
+        self._exit_conditions += [self._renderer.complete, commands.idle]
 
     def _add_proxy(self, plan: AgentPlan) -> None:
         """Add the listeners, with the API proxy and the cache behind them."""
@@ -160,8 +160,8 @@ class Agent:
         return plan
 
     async def _exit_when_written(self) -> None:
-        for milestone in self._milestones:
-            await milestone.wait()
+        for event in self._exit_conditions:
+            await event.wait()
         self._stopped.set()
 
     async def _exit_with_child(self) -> None:

@@ -56,8 +56,8 @@ class Supervisor:
         while True:
             variables, self._burst = self._variables, None
             child = self._child = await self._start_child(variables)
-            exited = asyncio.create_task(child.wait())
-            exited.add_done_callback(lambda _: self._wake.set())
+            exit_task = asyncio.create_task(child.wait())
+            exit_task.add_done_callback(lambda _: self._wake.set())
             try:
                 await self._wait_for_restart(child, variables)
                 if child.returncode is not None:
@@ -67,7 +67,7 @@ class Supervisor:
                 _log.info("restarting the child process because a secret changed")
                 self._runtime.metrics.increment("exec.restart")
             finally:
-                await self._stop_child(exited)
+                await self._stop_child(exit_task)
 
     async def _start_child(self, variables: Mapping[str, str]) -> asyncio.subprocess.Process:
         command = self._config.command
@@ -100,24 +100,24 @@ class Supervisor:
                 return
             await self._runtime.wait_until(self._wake, deadline)
 
-    async def _stop_child(self, exited: asyncio.Task[int]) -> None:
+    async def _stop_child(self, exit_task: asyncio.Task[int]) -> None:
         """Send the stop signal, then SIGKILL after the timeout. A cancellation takes effect once the child is gone."""
         deadline = self._runtime.clock.monotonic() + STOP_TIMEOUT_SECONDS
         self.forward_signal(self._config.restart_stop_signal)
         try:
-            await self._wait_or_kill(exited, deadline)
+            await self._wait_or_kill(exit_task, deadline)
         except asyncio.CancelledError:
-            await self._wait_or_kill(exited, deadline)
+            await self._wait_or_kill(exit_task, deadline)
             raise
 
-    async def _wait_or_kill(self, exited: asyncio.Task[int], deadline: float) -> None:
-        while not exited.done() and self._runtime.clock.monotonic() < deadline:
+    async def _wait_or_kill(self, exit_task: asyncio.Task[int], deadline: float) -> None:
+        while not exit_task.done() and self._runtime.clock.monotonic() < deadline:
             self._wake.clear()
             await self._runtime.wait_until(self._wake, deadline)
-        if not exited.done():
+        if not exit_task.done():
             _log.warning("killing the child process, which did not stop in time", seconds=STOP_TIMEOUT_SECONDS)
             self.forward_signal(signal.SIGKILL)
-        await asyncio.shield(exited)
+        await asyncio.shield(exit_task)
 
 
 def _build_traps(stop_signal: signal.Signals) -> str:

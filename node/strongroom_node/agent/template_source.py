@@ -19,7 +19,7 @@ class LoadedTemplate:
     config: TemplateConfig
     source: bytes = field(repr=False)
     template: Template = field(compare=False)
-    partners: tuple[str, ...] = ()
+    certificate_destinations: tuple[str, ...] = ()
     """The destinations that share their certificates, including this one."""
 
 
@@ -41,15 +41,18 @@ def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
 
     A template that prints both keeps its own, so that two identities never share a private key.
     """
-    fields = {each.config.destination: each.template.list_certificate_fields() for each in templates}
+    fields = {
+        loaded_template.config.destination: loaded_template.template.list_certificate_fields()
+        for loaded_template in templates
+    }
     if {"Key"} not in fields.values() or {"Cert"} not in fields.values():
         return templates
     shared = tuple(sorted(destination for destination, names in fields.items() if destination and len(names) == 1))
     return [
-        replace(each, template=each.template.share_certificates(shared), partners=shared)
-        if each.config.destination in shared
-        else each
-        for each in templates
+        replace(loaded_template, template=loaded_template.template.share_certificates(shared), certificate_destinations=shared)
+        if loaded_template.config.destination in shared
+        else loaded_template
+        for loaded_template in templates
     ]
 
 

@@ -14,7 +14,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 
 BLOCK_BYTES: Final = 512
 CHUNK_BYTES: Final = 1024 * 1024
-SMALL_BYTES_MAX: Final = 1024 * 1024
+SMALL_FILE_BYTES_MAX: Final = 1024 * 1024
 """Size limit for every file except `state.bin`."""
 
 FILES: Final = ("meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed")
@@ -37,66 +37,66 @@ class SnapshotArchive(NamedTuple):
 
 def read_archive(
     file: BinaryIO,
-    passed: Callable[[int], object] = lambda _count: None,
-    take_state: Callable[[bytes], object] = lambda _chunk: None,
+    on_progress: Callable[[int], object] = lambda _count: None,
+    consume_state: Callable[[bytes], object] = lambda _chunk: None,
 ) -> SnapshotArchive:
     """Read a snapshot to its end and verify its checksums. Raises CorruptArchive.
 
-    `passed` receives the number of bytes read so far, and `take_state` each chunk of `state.bin`.
+    `on_progress` receives the number of bytes read so far, and `consume_state` each chunk of `state.bin`.
     """
-    small: dict[str, bytes] = {}
+    small_files: dict[str, bytes] = {}
     digests: dict[str, str] = {}
     state_bytes = 0
     try:
-        with gzip.GzipFile(fileobj=file, mode="rb") as plain:
-            while (header := _read_header(plain)) is not None:
+        with gzip.GzipFile(fileobj=file, mode="rb") as stream:
+            while (header := _read_header(stream)) is not None:
                 name, size = header
-                if name in digests or name not in FILES or (name != _STATE and size > SMALL_BYTES_MAX):
+                if name in digests or name not in FILES or (name != _STATE and size > SMALL_FILE_BYTES_MAX):
                     raise CorruptArchive(f"it contains an unexpected file: {name[:64]!r}")
                 digest, content = hashlib.sha256(), bytearray()
-                for chunk in _read_content(plain, size):
+                for chunk in _read_content(stream, size):
                     digest.update(chunk)
                     if name == _STATE:
-                        take_state(chunk)
+                        consume_state(chunk)
                     else:
                         content += chunk
-                    passed(file.tell())
+                    on_progress(file.tell())
                 digests[name] = digest.hexdigest()
                 if name == _STATE:
                     state_bytes = size
                 else:
-                    small[name] = bytes(content)
-            while plain.read(CHUNK_BYTES):  # read to the end, so that gzip verifies its own checksum
+                    small_files[name] = bytes(content)
+            while stream.read(CHUNK_BYTES):  # read to the end, so that gzip verifies its own checksum
                 pass
     except (EOFError, OSError, zlib.error) as error:
         raise CorruptArchive(f"it is truncated or corrupt: {error}") from error
-    return _verify_archive(small, digests, state_bytes)
+    return _verify_archive(small_files, digests, state_bytes)
 
 
 def read_meta(file: BinaryIO) -> dict[str, Any]:
     """Read `meta.json` from the start of a snapshot, with lowercase keys. Return an empty dict on failure."""
     try:
-        with gzip.GzipFile(fileobj=file, mode="rb") as plain:
-            header = _read_header(plain)
-            if header is None or header[0] != FILES[0] or header[1] > SMALL_BYTES_MAX:
+        with gzip.GzipFile(fileobj=file, mode="rb") as stream:
+            header = _read_header(stream)
+            if header is None or header[0] != FILES[0] or header[1] > SMALL_FILE_BYTES_MAX:
                 return {}
-            meta = json.loads(b"".join(_read_content(plain, header[1])))
+            meta = json.loads(b"".join(_read_content(stream, header[1])))
     except (CorruptArchive, EOFError, OSError, zlib.error, ValueError, RecursionError):
         return {}
     return {name.lower(): value for name, value in meta.items()} if isinstance(meta, dict) else {}
 
 
-def _verify_archive(small: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> SnapshotArchive:
+def _verify_archive(small_files: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> SnapshotArchive:
     missing = [name for name in FILES[:3] if name not in digests]
     if missing:
         raise CorruptArchive(f"it lacks {', '.join(missing)}")
-    lines = small["SHA256SUMS"].decode("ascii", "replace").splitlines()
+    lines = small_files["SHA256SUMS"].decode("ascii", "replace").splitlines()
     sums = {match[2]: match[1] for line in lines if (match := _LINE.fullmatch(line)) is not None}
     for name in ("meta.json", _STATE):
         if sums.get(name) != digests[name]:
             raise CorruptArchive(f"{name} does not match SHA256SUMS")
     try:
-        meta = json.loads(small["meta.json"])
+        meta = json.loads(small_files["meta.json"])
     except (ValueError, RecursionError) as error:
         raise CorruptArchive("meta.json cannot be read") from error
     if not isinstance(meta, dict):
@@ -104,39 +104,39 @@ def _verify_archive(small: dict[str, bytes], digests: dict[str, str], state_byte
     return SnapshotArchive(meta, state_bytes, "SHA256SUMS.sealed" in digests)
 
 
-def _read_header(plain: gzip.GzipFile) -> tuple[str, int] | None:
+def _read_header(stream: gzip.GzipFile) -> tuple[str, int] | None:
     """Read the next file's name and size, or None at the end. Raises CorruptArchive for an invalid entry."""
-    stated = None
+    pax_size = None
     while True:
-        block = _read_exactly(plain, BLOCK_BYTES)
+        block = _read_exactly(stream, BLOCK_BYTES)
         if not any(block):
             return None
         if _parse_octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
             raise CorruptArchive("it is no tar")
         kind, size = block[156:157], _parse_size(block[124:136])
-        if kind in {b"x", b"g"} and size <= SMALL_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
-            match = _SIZE_RECORD.search(b"".join(_read_content(plain, size)))
-            stated = int(match[1]) if match is not None else stated
+        if kind in {b"x", b"g"} and size <= SMALL_FILE_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
+            match = _SIZE_RECORD.search(b"".join(_read_content(stream, size)))
+            pax_size = int(match[1]) if match is not None else pax_size
         elif kind in {b"0", b"\x00"}:
-            return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if stated is None else stated
+            return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if pax_size is None else pax_size
         else:
             raise CorruptArchive("it contains an entry that is not a regular file")
 
 
-def _read_content(plain: gzip.GzipFile, size: int) -> Any:
+def _read_content(stream: gzip.GzipFile, size: int) -> Any:
     """Yield the chunks of a file, then skip the padding of its last block."""
     missing = size
     while missing:
-        chunk = plain.read(min(missing, CHUNK_BYTES))
+        chunk = stream.read(min(missing, CHUNK_BYTES))
         if not chunk:
             raise CorruptArchive("it is cut short")
         missing -= len(chunk)
         yield chunk
-    _read_exactly(plain, -size % BLOCK_BYTES)
+    _read_exactly(stream, -size % BLOCK_BYTES)
 
 
-def _read_exactly(plain: gzip.GzipFile, size: int) -> bytes:
-    block = plain.read(size) if size else b""
+def _read_exactly(stream: gzip.GzipFile, size: int) -> bytes:
+    block = stream.read(size) if size else b""
     if len(block) != size:
         raise CorruptArchive("it is cut short")
     return block

@@ -57,7 +57,10 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
         raise CommandFailed(f"{', '.join(files)}: no authenticated request to this namespace in JSON format", 1)
     if malformed:
         context.streams.print_stderr(f"WARNING! Skipped {format_count(malformed, 'line')} without an audit entry.")
-    requests = [{**one._asdict(), "requests": n, "last_time": last.isoformat()} for one, (n, last) in totals.items()]
+    requests = [
+        {**request._asdict(), "requests": count, "last_time": last.isoformat()}
+        for request, (count, last) in totals.items()
+    ]
     return requests, first.isoformat()
 
 

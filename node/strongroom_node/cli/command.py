@@ -24,7 +24,7 @@ class Command(NamedTuple):
     needs_data: bool = False
     has_client: bool = True
     completes: Literal["", "files", "paths"] = ""
-    hands_on: bool = False
+    passes_arguments: bool = False
     """Whether everything after the first argument is passed to another program."""
 
     def list_flags(self) -> tuple[Flag, ...]:

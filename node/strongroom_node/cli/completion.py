@@ -31,9 +31,9 @@ def print_candidates(words: Sequence[str], environment: Mapping[str, str], strea
     if point.isascii() and point.isdigit():
         line = line.encode()[: int(point)].decode("utf-8", "ignore")
     last = "" if line[-1:].isspace() else (line.split() or [""])[-1]
-    own = words[1] if len(words) == 3 and last.endswith(words[1]) else last
+    replaced_word = words[1] if len(words) == 3 and last.endswith(words[1]) else last
     for candidate in list_candidates(line) or _complete_paths(line, environment, streams):
-        streams.print_line(candidate.removeprefix(last[: len(last) - len(own)]))
+        streams.print_line(candidate.removeprefix(last[: len(last) - len(replaced_word)]))
     return OK
 
 
@@ -109,13 +109,13 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
         streams.print_stderr("Error: HOME is not set")
         return USAGE_ERROR
     path = str(Path(sys.argv[0]).resolve())
-    asks = f"-C {shlex.quote(path)} {program}"
+    completion_command = f"-C {shlex.quote(path)} {program}"
     try:
-        done = [
-            _edit_startup_file(home / ".bashrc", f"complete {asks}", is_removal),
+        results = [
+            _edit_startup_file(home / ".bashrc", f"complete {completion_command}", is_removal),
             _edit_startup_file(
                 home / ".zshrc",
-                f"autoload -U +X bashcompinit && bashcompinit && complete -o nospace {asks}",
+                f"autoload -U +X bashcompinit && bashcompinit && complete -o nospace {completion_command}",
                 is_removal,
             ),
             _edit_fish(home / ".config" / "fish", path, program, is_removal),
@@ -123,7 +123,7 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
     except OSError as error:
         streams.print_stderr(f"Error: {error.filename or home}: {(error.strerror or '').lower()}")
         return USAGE_ERROR
-    if any(done):
+    if any(results):
         return OK
     if any((home / name).exists() for name in (".bashrc", ".zshrc", ".config/fish")):
         streams.print_stderr("Nothing was changed: the shells' start files are as they should be.")
@@ -135,17 +135,17 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
 
 
 def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
-    marked = f"{line} {_HOOK_MARKER}"
+    marked_line = f"{line} {_HOOK_MARKER}"
     try:
         text = path.read_bytes().decode("utf-8", "surrogateescape")
     except FileNotFoundError:
         return False
     lines = text.removesuffix("\n").split("\n") if text else []
-    other_lines = [old for old in lines if old != marked]
-    new_lines = other_lines if is_removal else [*other_lines, marked]
+    other_lines = [existing_line for existing_line in lines if existing_line != marked_line]
+    new_lines = other_lines if is_removal else [*other_lines, marked_line]
     if new_lines == lines:
         return False
-    content = "".join(f"{each}\n" for each in new_lines).encode("utf-8", "surrogateescape")
+    content = "".join(f"{new_line}\n" for new_line in new_lines).encode("utf-8", "surrogateescape")
     write_atomically(str(path.resolve()), content, path.stat().st_mode & 0o777)
     return True
 
@@ -159,6 +159,6 @@ def _edit_fish(directory: Path, path: str, program: str, is_removal: bool) -> bo
     if not directory.is_dir():
         return False
     file.parent.mkdir(exist_ok=True)
-    asks = f"(env COMP_LINE=(commandline -cp) {shlex.quote(path)})"
-    file.write_text(f"complete -c {program} -f -a '{asks}' {_HOOK_MARKER}\n", encoding="utf-8")
+    completion_command = f"(env COMP_LINE=(commandline -cp) {shlex.quote(path)})"
+    file.write_text(f"complete -c {program} -f -a '{completion_command}' {_HOOK_MARKER}\n", encoding="utf-8")
     return True

@@ -52,26 +52,26 @@ class Context(NamedTuple):
         try:
             settings = build_client_settings(self.flags, self.environment)
             token = self.resolve_token() if has_token else ""
-            is_dry = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
-            return SyncClient(settings, token, is_dry=is_dry)
+            is_dry_run = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
+            return SyncClient(settings, token, is_dry_run=is_dry_run)
         except ClientError as error:
             raise CommandFailed(str(error), SERVER_ERROR) from error
 
     def call(
         self,
-        doing: str,
+        error_prefix: str,
         method: str,
         path: str,
         body: Any = None,
         query: Query | None = None,
         **options: bool,
     ) -> Response:
-        """Send one request; a failure becomes "<doing>: <error>" with exit code 2."""
+        """Send one request; a failure becomes "<error_prefix>: <error>" with exit code 2."""
         client = self.create_client()
-        return self.attempt(doing, lambda: client.call(method, path, body, query, **options))
+        return self.attempt(error_prefix, lambda: client.call(method, path, body, query, **options))
 
-    def attempt(self, doing: str, action: Callable[[], Response]) -> Response:
-        """Run a client call; a failure becomes "<doing>: <error>" with exit code 2."""
+    def attempt(self, error_prefix: str, action: Callable[[], Response]) -> Response:
+        """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2."""
         from strongroom_node.cli.progress import show_long_wait  # help and completion need no threads
 
         try:
@@ -82,4 +82,4 @@ class Context(NamedTuple):
         except ContentInvalid as error:
             raise UsageFailed(str(error)) from error
         except ClientError as error:
-            raise CommandFailed(f"{doing}: {error}" if doing else str(error), SERVER_ERROR) from error
+            raise CommandFailed(f"{error_prefix}: {error}" if error_prefix else str(error), SERVER_ERROR) from error

@@ -23,10 +23,10 @@ def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
     wording, which quotes the argument but never a file's contents.
     """
     data: dict[str, Any] = {}
-    reading = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
+    stdin_arguments = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
     for argument in filter(None, arguments):  # a script's "$MORE" may expand to an empty string
         try:
-            if argument in reading[1:]:
+            if argument in stdin_arguments[1:]:
                 raise ValueError("standard input can be read once only")  # noqa: TRY301  -- reported like the rest
             _add_argument(data, argument, streams)
         except ValueError as error:
@@ -86,15 +86,15 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
         )
         return value
     if value.startswith("\ufeff"):
-        instead = "save the text without it."
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="begins with a byte-order mark", instead=instead))
+        remedy = "save the text without it."
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="begins with a byte-order mark", instead=remedy))
     if "\x00" in value:
-        instead = "save text as UTF-8; send other data as base64."
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="has zero bytes, as no text has", instead=instead))
+        remedy = "save text as UTF-8; send other data as base64."
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="has zero bytes, as no text has", instead=remedy))
     # A trailing newline is normal for multiline values, such as PEM and policies, and for OpenSSH public keys.
     if value.endswith("\n") and value.count("\n") == 1 and not _SSH_KEY.match(value):
-        instead = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="ends with a newline", instead=instead))
+        remedy = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="ends with a newline", instead=remedy))
     return value
 
 

@@ -16,15 +16,15 @@ CAPABILITIES: Final = "create, read, update, patch, delete, list, scan, sudo, su
 """The capabilities that a policy can grant on a path. A test compares them with the server's."""
 
 
-def list_visible_engines(context: Context, doing: str) -> dict[str, Body]:
+def list_visible_engines(context: Context, error_prefix: str) -> dict[str, Body]:
     """Return the visible secrets engines by mount path, with a trailing slash, or none on an error response.
 
     Raises CommandFailed if the server is unreachable.
     """
-    if context.create_client().is_dry:
+    if context.create_client().is_dry_run:
         return {}
     try:
-        data = context.call(doing, "GET", "sys/internal/ui/mounts", is_wrapped=False).data()
+        data = context.call(error_prefix, "GET", "sys/internal/ui/mounts", is_wrapped=False).data()
     except CommandFailed as error:
         if not error.status:
             raise
@@ -44,12 +44,12 @@ def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     if not mounts or find_mount(path, mounts):
         return ""
     first, _, rest = path.partition("/")
-    stores = [mount for mount, about in mounts.items() if about.get("type") in ("kv", "generic")]
-    near = find_similar_names(f"{first}/", stores)
-    meant = f"{near[0]}{rest}" if near else f"{stores[0]}{path}" if len(stores) == 1 else ""
+    stores = [mount for mount, details in mounts.items() if details.get("type") in ("kv", "generic")]
+    similar_mounts = find_similar_names(f"{first}/", stores)
+    suggestion = f"{similar_mounts[0]}{rest}" if similar_mounts else f"{stores[0]}{path}" if len(stores) == 1 else ""
     reason = f"No engine that this token may use is mounted at {first}/."
-    if meant:
-        return f"{reason} Did you mean {meant}?"
+    if suggestion:
+        return f"{reason} Did you mean {suggestion}?"
     return f"{reason} K/V engines are at {', '.join(stores)}." if stores else reason
 
 

@@ -110,16 +110,20 @@ class ParsedArguments(NamedTuple):
 
 
 def parse_flags(
-    declared: Sequence[Flag], words: Sequence[str], environment: Mapping[str, str], *, hands_on: bool = False
+    declared_flags: Sequence[Flag],
+    words: Sequence[str],
+    environment: Mapping[str, str],
+    *,
+    passes_arguments: bool = False,
 ) -> ParsedArguments:
     """Split words into flags and arguments. Raises UsageFailed with Go's wording.
 
     A known flag is recognized anywhere before `--`. An unknown flag is an error before the first argument. After it, it
-    is an argument, as in Vault, so that data such as `-x=1` is not lost. With `hands_on`, every word after the first
-    argument is an argument too.
+    is an argument, as in Vault, so that data such as `-x=1` is not lost. With `passes_arguments`, every word after the
+    first argument is an argument too.
     """
-    flags_by_name = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
-    values = {flag.name: _resolve_default(flag, environment) for flag in declared}
+    flags_by_name = {name: flag for flag in declared_flags for name in (flag.name, *flag.aliases)}
+    values = {flag.name: _resolve_default(flag, environment) for flag in declared_flags}
     provided: set[str] = set()
     arguments: list[str] = []
     unparsed: list[str] = []
@@ -130,7 +134,7 @@ def parse_flags(
         if word == "--":
             arguments.extend(words[position:])
             break
-        if hands_on and arguments:
+        if passes_arguments and arguments:
             arguments.extend(words[position - 1 :])
             break
         if not word.startswith("-") or word == "-":

@@ -11,10 +11,10 @@ from strongroom_node.cli.flags import Flag, Flags
 _SECTION: Final = "HTTP Options"
 
 
-def _declare_flag(name: str, help_text: str, variable: str = "", **more: object) -> Flag:
+def _declare_flag(name: str, help_text: str, variable: str = "", **options: object) -> Flag:
     if variable:
         help_text += f" The VAULT_{variable} environment variable sets the default."
-    return Flag(name, help_text, section=_SECTION)._replace(**more)  # type: ignore[arg-type]  # fields of Flag
+    return Flag(name, help_text, section=_SECTION)._replace(**options)  # type: ignore[arg-type]  # fields of Flag
 
 
 HTTP_FLAGS: Final = (

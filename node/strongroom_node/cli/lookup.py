@@ -94,10 +94,10 @@ def load_command(entry: CommandEntry) -> Command:
 def suggest_commands(word: str, nodes: Mapping[str, CommandNode]) -> list[str]:
     """Suggest up to three commands for an unknown word, such as `kv get` for `get`."""
     visible = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
-    inside = [
+    subcommands = [
         f"{name} {word}" for name, node in visible.items() if isinstance(node, CommandGroup) and word in node.children
     ]
-    return inside[:3] or find_similar_names(word, visible)
+    return subcommands[:3] or find_similar_names(word, visible)
 
 
 def find_similar_names(word: str, names: Mapping[str, object] | Sequence[str]) -> list[str]:

@@ -154,7 +154,7 @@ def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> 
             f'WARNING! "{program} {match.legacy}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
     try:
-        parsed = parse_flags(flags, match.rest, setting.environment, hands_on=command.hands_on)
+        parsed = parse_flags(flags, match.rest, setting.environment, passes_arguments=command.passes_arguments)
         if parsed.unparsed:
             streams.print_stderr(
                 "Command flags must be provided before positional arguments. "
@@ -163,15 +163,15 @@ def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> 
         context = Context(program, parsed.arguments, parsed.flags, streams, setting.environment)
         _check_usage(command, context)
         return command.run(context)
-    except DryRun as dry:
-        return _print_dry_run(dry, parsed.flags.get_bool("output-policy"), setting)
+    except DryRun as dry_run:
+        return _print_dry_run(dry_run, parsed.flags.get_bool("output-policy"), setting)
     except CommandFailed as error:
         if str(error):
             streams.print_stderr(str(error))
         if error.status == 403:
             _explain_permission_denied(match.name, command, context, error)
-        elif way_out := _suggest_remedy(str(error), program, match, command):
-            streams.print_stderr(way_out)
+        elif remedy := _suggest_remedy(str(error), program, match, command):
+            streams.print_stderr(remedy)
         return error.code
     except ClientError as error:
         streams.print_stderr(str(error))
@@ -180,18 +180,20 @@ def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> 
 
 def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:
     """After a 403, suggest logging in or show how to find the reason and the required policy."""
-    program, note = context.program, context.streams.print_stderr
+    program, print_note = context.program, context.streams.print_stderr
     if not context.resolve_token():
-        note(f'\nNo token was sent. To have one: "{program} login"')
+        print_note(f'\nNo token was sent. To have one: "{program} login"')
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if command.completes == "paths" and context.arguments else ""
         from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing
 
         if is_namespace_missing(context.resolve_token(), error.__cause__):
-            note("\nThe token belongs to a namespace, but the request named none. Set -namespace or VAULT_NAMESPACE.")
-        note(format_explain_hint(program, error.__cause__))
-        note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
-        note(f'To check whether the token has expired: "{program} token lookup"')
+            print_note(
+                "\nThe token belongs to a namespace, but the request named none. Set -namespace or VAULT_NAMESPACE."
+            )
+        print_note(format_explain_hint(program, error.__cause__))
+        print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
+        print_note(f'To check whether the token has expired: "{program} token lookup"')
 
 
 def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Command) -> str:
@@ -237,15 +239,15 @@ def _check_usage(command: Command, context: Context) -> None:
         raise UsageFailed(f"Too many arguments (expected {command.describe_argument_count()}, got {count})")
 
 
-def _print_dry_run(dry: DryRun, is_policy: bool, setting: Invocation) -> int:
+def _print_dry_run(dry_run: DryRun, is_policy: bool, setting: Invocation) -> int:
     if is_policy:
         from strongroom_node.cli.output_policy import build_policy
 
-        setting.streams.print_line(build_policy(dry.request))
+        setting.streams.print_line(build_policy(dry_run.request))
     else:
         from strongroom_client.request import format_curl_command
 
-        setting.streams.print_line(format_curl_command(dry.request, setting.program))
+        setting.streams.print_line(format_curl_command(dry_run.request, setting.program))
     return OK
 
 

@@ -50,19 +50,19 @@ def print_value(context: Context, value: Any) -> int:
     return OK
 
 
-def print_unrecoverable_output(context: Context, show: Callable[[Context], int]) -> int:
+def print_unrecoverable_output(context: Context, print_output: Callable[[Context], int]) -> int:
     """Print output that cannot be retrieved again, such as keys.
 
     If standard output fails, as on a full disk, the output is repeated on standard error, provided that is a terminal.
     """
     streams = context.streams
     try:
-        code = show(context)
+        code = print_output(context)
         streams.flush()
     except OutputFailed:
         if streams.stderr.isatty():
             streams.print_stderr("The output could not be written. It is shown here, and never again:\n")
-            show(context._replace(streams=streams._replace(stdout=streams.stderr)))
+            print_output(context._replace(streams=streams._replace(stdout=streams.stderr)))
         raise
     return code
 

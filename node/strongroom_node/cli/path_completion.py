@@ -18,31 +18,34 @@ _PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 
 
 def complete_path(context: Context, typed_prefix: str, *, is_key: bool) -> list[str]:
-    """Return the server paths that start with `begun`. Set `is_key` for commands that take KV keys of any version."""
+    """Return the server paths that start with `typed_prefix`.
 
-    def inside(directory: str) -> set[str]:
+    Set `is_key` for commands that take KV keys of any version.
+    """
+
+    def list_children(directory: str) -> set[str]:
         try:
             return _list_children(context, directory, is_key=is_key)
         except (CommandFailed, ClientError):
             return set()
 
-    return _complete_prefix(typed_prefix, inside)
+    return _complete_prefix(typed_prefix, list_children)
 
 
 def complete_file(typed_prefix: str) -> list[str]:
-    """Return the files and directories that start with `begun`; hidden ones only after a dot is typed."""
-    shows_hidden = typed_prefix.rpartition("/")[2].startswith(".")
+    """Return the files and directories that start with `typed_prefix`; hidden ones only after a dot is typed."""
+    includes_hidden = typed_prefix.rpartition("/")[2].startswith(".")
     return _complete_prefix(
-        typed_prefix, lambda folder: {name for name in _list_files(folder) if shows_hidden or name[0] != "."}
+        typed_prefix, lambda directory: {name for name in _list_files(directory) if includes_hidden or name[0] != "."}
     )
 
 
-def _complete_prefix(typed_prefix: str, inside: Callable[[str], set[str]]) -> list[str]:
+def _complete_prefix(typed_prefix: str, list_children: Callable[[str], set[str]]) -> list[str]:
     """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
     completions = [typed_prefix]
     for _ in range(STEPS_MAX):
         directory, slash, last = completions[0].rpartition("/")
-        names = sorted(directory + slash + name for name in inside(directory + slash) if name.startswith(last))
+        names = sorted(directory + slash + name for name in list_children(directory + slash) if name.startswith(last))
         if not names:
             break
         completions = names
@@ -91,17 +94,17 @@ def _list_keys(context: Context, directory: str) -> set[str]:
 def _list_declared_paths(context: Context, directory: str) -> set[str]:
     """List the names under a prefix according to the engine's help: `sys/` has `mounts` and `policies/`."""
     text = str(context.call("", "GET", directory, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
-    typed = directory.rstrip("/").split("/")
-    depth = 2 if typed[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
-    return set(_find_next_segments([pattern.split("/") for pattern in _PATTERN.findall(text)], typed[depth:]))
+    segments = directory.rstrip("/").split("/")
+    depth = 2 if segments[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
+    return set(_find_next_segments([pattern.split("/") for pattern in _PATTERN.findall(text)], segments[depth:]))
 
 
-def _find_next_segments(patterns: Iterable[list[str]], typed: list[str]) -> Iterable[str]:
+def _find_next_segments(patterns: Iterable[list[str]], segments: list[str]) -> Iterable[str]:
     for parts in patterns:
-        before, rest = parts[: len(typed)], parts[len(typed) :]
+        before, rest = parts[: len(segments)], parts[len(segments) :]
         if (
             rest
             and "{" not in rest[0]
-            and all("{" in part or part == word for part, word in zip(before, typed, strict=True))
+            and all("{" in part or part == word for part, word in zip(before, segments, strict=True))
         ):
             yield rest[0] + ("/" if len(rest) > 1 else "")

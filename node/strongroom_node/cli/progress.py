@@ -204,10 +204,10 @@ def track_upload(file: BinaryIO, progress: ProgressLine, server_phase: str) -> C
     """Wrap a request's body to show two steps: sending it, and `server_phase` until the response arrives."""
     size = os.fstat(file.fileno()).st_size
 
-    def show_sent(sent: int) -> None:
-        progress.start_step(1 if sent < size else 2, 2)
-        if sent < size:
-            progress.show_bytes("Sending", sent, size)
+    def show_sent(sent_bytes: int) -> None:
+        progress.start_step(1 if sent_bytes < size else 2, 2)
+        if sent_bytes < size:
+            progress.show_bytes("Sending", sent_bytes, size)
         else:
             progress.show_wait(server_phase)
 

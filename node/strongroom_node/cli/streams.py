@@ -21,8 +21,8 @@ class OutputFailed(Exception):
     """Writing to standard output failed, for example on a full disk. A broken pipe has an empty message."""
 
     def __init__(self, error: OSError) -> None:
-        is_silent = isinstance(error, BrokenPipeError)
-        super().__init__("" if is_silent else f"Error writing the output: {(error.strerror or '').lower()}")
+        is_broken_pipe = isinstance(error, BrokenPipeError)
+        super().__init__("" if is_broken_pipe else f"Error writing the output: {(error.strerror or '').lower()}")
 
 
 class Streams(NamedTuple):

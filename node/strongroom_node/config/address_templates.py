@@ -37,10 +37,10 @@ def render_address(template: str, interfaces: Interfaces = list_local_addresses)
         return address
 
     def find_private(*_ignored: str) -> str:
-        return take_first(each for each in interfaces().values() if _is_private(each))
+        return take_first(address for address in interfaces().values() if _is_private(address))
 
     def find_public(*_ignored: str) -> str:
-        return take_first(each for each in interfaces().values() if _is_private(each) is False)
+        return take_first(address for address in interfaces().values() if _is_private(address) is False)
 
     def find_by_interface(name: str) -> str:
         return take_first(address for interface, address in interfaces().items() if interface == name)

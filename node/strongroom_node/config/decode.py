@@ -33,37 +33,37 @@ def setting(
 def collect_readers(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
     """Return the field name and reader for every setting name and alias of a dataclass."""
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
-    for declared in fields(kind):
-        read = declared.metadata.get(_READ)
+    for declaration in fields(kind):
+        read = declaration.metadata.get(_READ)
         if read is not None:
-            for name in (declared.name, *declared.metadata[_ALIASES]):
-                readers[name] = (declared.name, read)
+            for name in (declaration.name, *declaration.metadata[_ALIASES]):
+                readers[name] = (declaration.name, read)
     return readers
 
 
 def list_secret_fields(kind: type[Any]) -> frozenset[str]:
     """Return the names of the fields that hold secrets."""
-    return frozenset(declared.name for declared in fields(kind) if declared.metadata.get(_SECRET))
+    return frozenset(declaration.name for declaration in fields(kind) if declaration.metadata.get(_SECRET))
 
 
 def decode_block(
     readers: Readers,
     block: ObjectValue,
     report: NoticeCollector,
-    inner: Collection[str] = (),
+    nested_blocks: Collection[str] = (),
 ) -> dict[str, Any]:
-    """Decode the settings of a block into field values. `inner` names the nested blocks that the caller decodes.
+    """Decode the settings of a block into field values. The caller decodes `nested_blocks`.
 
     Names are case-insensitive, as in Vault. An unknown name produces a notice, and a value of the wrong type raises
     HCLError. If a name is repeated, the last value wins.
     """
     settings: dict[str, Any] = {}
     for item in block.items:
-        if item.name.lower() in inner:
+        if item.name.lower() in nested_blocks:
             continue
         reader = readers.get(item.name) or readers.get(item.name.lower())
         if reader is None:
-            report.warn_unknown_key(item, {*readers, *inner})
+            report.warn_unknown_key(item, {*readers, *nested_blocks})
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} takes no name")
@@ -78,10 +78,10 @@ def find_case_variants(parent: ObjectValue, name: str) -> list[str]:
 
 def iter_stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
     """Yield every block called `name`. Raises HCLError if an item of that name is not a block."""
-    for spelled in find_case_variants(parent, name):
-        for item in parent.named(spelled):
+    for variant in find_case_variants(parent, name):
+        for item in parent.named(variant):
             parts = item.value.items if isinstance(item.value, ListValue) else (item.value,)
             for part in parts:
                 if not isinstance(part, ObjectValue):
                     raise HCLError(part.position, f"{name} must be a block")
-        yield from blocks(parent, spelled, labels)
+        yield from blocks(parent, variant, labels)

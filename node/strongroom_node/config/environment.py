@@ -39,28 +39,28 @@ _RAFT: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
 
 
 def apply_environment(
-    config: ServerConfig, environ: Mapping[str, str], passed_over: Container[str] = ()
+    config: ServerConfig, environ: Mapping[str, str], ignored_settings: Container[str] = ()
 ) -> ServerConfig:
     """Return the configuration with environment overrides applied. Raises ConfigInvalid, naming the variable.
 
-    Settings in `passed_over` keep their values from the files.
+    Settings in `ignored_settings` keep their values from the files.
     """
     changes: dict[str, Any] = {}
     for name, target in _SCALARS.items():
         variable = read_variable(environ, name)
-        if variable is not None and target not in passed_over:
+        if variable is not None and target not in ignored_settings:
             changes[target] = parse_value(variable[0], variable[1], SCALARS[target][1])
     if "api_addr" not in changes:
-        old = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
-        if old:
-            changes["api_addr"] = old
+        legacy_address = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
+        if legacy_address:
+            changes["api_addr"] = legacy_address
     unlocked = read_variable(environ, "DISABLE_USER_LOCKOUT")
     if unlocked is not None and parse_value(*unlocked, values.read_boolean):
         changes["user_lockout"] = {"all": {"disable_lockout": True}}
     if config.storage is not None:
         changes["storage"] = _override_storage(config.storage, environ)
-    chosen = read_variable(environ, "SEAL_TYPE")
-    seals = config.seals if chosen is None else _select_seals(config.seals, chosen[1].lower())
+    seal_type = read_variable(environ, "SEAL_TYPE")
+    seals = config.seals if seal_type is None else _select_seals(config.seals, seal_type[1].lower())
     changes["seals"] = tuple(with_environment(seal, environ) for seal in seals)
     return replace(config, **changes)
 
@@ -96,6 +96,6 @@ def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> Sto
 
 def _select_seals(seals: tuple[SealConfig, ...], kind: str) -> tuple[SealConfig, ...]:
     """Select the enabled stanza of a type, or an empty one that its variables will fill. Keep disabled stanzas."""
-    chosen = [seal for seal in seals if seal.type == kind and not seal.disabled]
-    others = [seal for seal in seals if seal.disabled]
-    return (*(chosen or [SealConfig(kind)]), *others)
+    enabled_seals = [seal for seal in seals if seal.type == kind and not seal.disabled]
+    disabled_seals = [seal for seal in seals if seal.disabled]
+    return (*(enabled_seals or [SealConfig(kind)]), *disabled_seals)

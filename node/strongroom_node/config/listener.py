@@ -126,7 +126,7 @@ class ListenerConfig:
     telemetry: ListenerTelemetry = field(default_factory=ListenerTelemetry)
     profiling: ListenerProfiling = field(default_factory=ListenerProfiling)
     inflight_requests_logging: ListenerInFlight = field(default_factory=ListenerInFlight)
-    shown: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    sanitized: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """The stanza as it was written, without secrets."""
 
     @property
@@ -141,7 +141,7 @@ class ListenerConfig:
 
 
 _READERS: Final = collect_readers(ListenerConfig)
-_INNER: Final[dict[str, type[Any]]] = {
+_NESTED_BLOCKS: Final[dict[str, type[Any]]] = {
     "telemetry": ListenerTelemetry,
     "profiling": ListenerProfiling,
     "inflight_requests_logging": ListenerInFlight,
@@ -153,10 +153,10 @@ _HIDDEN: Final = frozenset({"tls_acme_eab_mac_key"})
 
 def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     """Decode one `listener` stanza. Raises HCLError."""
-    settings = decode_block(_READERS, block.body, report, _INNER)
-    for name, kind in _INNER.items():
-        for inner in iter_stanzas(block.body, name, labels=0):
-            settings[name] = kind(**decode_block(collect_readers(kind), inner.body, report))
+    settings = decode_block(_READERS, block.body, report, _NESTED_BLOCKS)
+    for name, kind in _NESTED_BLOCKS.items():
+        for nested_block in iter_stanzas(block.body, name, labels=0):
+            settings[name] = kind(**decode_block(collect_readers(kind), nested_block.body, report))
     if block.labels:
         settings["type"] = block.labels[0]
     if "type" not in settings:
@@ -167,7 +167,7 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     settings["address"] = settings.get("address") or _DEFAULT_ADDRESSES[settings["type"]]
     if "tls_cipher_suites" in settings:
         settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, report)
-    listener = ListenerConfig(**settings, shown={k: v for k, v in to_plain(block.body).items() if k not in _HIDDEN})
+    listener = ListenerConfig(**settings, sanitized={k: v for k, v in to_plain(block.body).items() if k not in _HIDDEN})
     _check_listener(listener, block.position)
     try:
         return _apply_defaults(listener)
@@ -228,8 +228,8 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
             "metrics_path is allowed with metrics_only only",
         ),
     )
-    for is_right, reason in checks:
-        if not is_right:
+    for is_valid, reason in checks:
+        if not is_valid:
             raise HCLError(position, reason)
     if listener.tls_pki_path or listener.tls_pki_names:
         _check_pki(listener, position)
@@ -258,11 +258,11 @@ def _apply_defaults(listener: ListenerConfig) -> ListenerConfig:
         return listener
     address = expand_template(listener.address)
     host, port = split_address(address)
-    shown = f"[{host}]" if ":" in host else host
+    url_host = f"[{host}]" if ":" in host else host
     return replace(
         listener,
-        address=f"{shown}:{port}",
-        cluster_address=expand_template(listener.cluster_address) or f"{shown}:{port + 1}",
+        address=f"{url_host}:{port}",
+        cluster_address=expand_template(listener.cluster_address) or f"{url_host}:{port + 1}",
         max_request_size=listener.max_request_size or REQUEST_BYTES_MAX,
         x_forwarded_for_client_cert_header=listener.x_forwarded_for_client_cert_header.strip(),
     )

@@ -124,8 +124,10 @@ def _finalize_config(
         service_registration=state.registrations,
         user_lockout={**base.user_lockout, **state.lockout},
     )
-    passed_over = {"log_level"} if is_reload and "log_level" in state.locations else set()
-    config = _resolve_lease_ttls(_resolve_addresses(apply_environment(config, environ, passed_over)), state.locations)
+    ignored_settings = {"log_level"} if is_reload and "log_level" in state.locations else set()
+    config = _resolve_lease_ttls(
+        _resolve_addresses(apply_environment(config, environ, ignored_settings)), state.locations
+    )
     _check_config(config, storage_types)
     config = with_default_copy_path(config, environ)
     state.notices += collect_notices(config, state.locations)
@@ -166,21 +168,21 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
 
 def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
     """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
-    earlier = state.locations.get(name)
-    if earlier is not None and state.scalars.get(name) != value:
-        report.warn(f"{name} replaces the whole stanza at {earlier}", block.position)
+    previous = state.locations.get(name)
+    if previous is not None and state.scalars.get(name) != value:
+        report.warn(f"{name} replaces the whole stanza at {previous}", block.position)
     state.locations[name] = report.locate(block.position)
     state.scalars[name] = value
 
 
 def _add_storage(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
     """Merge the storage stanzas. A later source replaces a stanza entirely; one source may define each only once."""
-    seen: set[str] = set()
+    seen_names: set[str] = set()
     for name, target in _STORAGE.items():
         for block in iter_stanzas(tree, name):
-            if target in seen:
+            if target in seen_names:
                 raise HCLError(block.position, f"only one {target} stanza is allowed")
-            seen.add(target)
+            seen_names.add(target)
             _set_stanza(state, target, decode_storage(name, block, report), report, block)
 
 
@@ -193,8 +195,8 @@ def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) 
 
 def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:
     """Append a listener, or replace an earlier one with the same address, which could not be bound twice."""
-    for index, (earlier, where) in enumerate(state.listeners):
-        if (earlier.type, earlier.address) == (listener.type, listener.address):
+    for index, (previous, where) in enumerate(state.listeners):
+        if (previous.type, previous.address) == (listener.type, listener.address):
             text = f"listener on {listener.address} replaces the one configured at {where}"
             state.notices.append(ConfigNotice(text, location))
             state.listeners[index] = (listener, location)
@@ -204,13 +206,15 @@ def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: So
 
 def _resolve_addresses(config: ServerConfig) -> ServerConfig:
     """Expand address templates. Legacy address settings in the storage stanza apply if the top level has none."""
-    old: Mapping[str, Any] = config.storage.settings if config.storage is not None else {}
+    legacy_settings: Mapping[str, Any] = config.storage.settings if config.storage is not None else {}
     try:
         return replace(
             config,
-            api_addr=expand_template(config.api_addr or old.get("api_addr", "") or old.get("redirect_addr", "")),
-            cluster_addr=expand_template(config.cluster_addr or old.get("cluster_addr", "")),
-            disable_clustering=config.disable_clustering or bool(old.get("disable_clustering", False)),
+            api_addr=expand_template(
+                config.api_addr or legacy_settings.get("api_addr", "") or legacy_settings.get("redirect_addr", "")
+            ),
+            cluster_addr=expand_template(config.cluster_addr or legacy_settings.get("cluster_addr", "")),
+            disable_clustering=config.disable_clustering or bool(legacy_settings.get("disable_clustering", False)),
         )
     except AddressInvalid as error:
         raise ConfigInvalid(str(error)) from None

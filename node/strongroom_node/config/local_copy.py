@@ -40,11 +40,11 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     if os.access(_CONTAINER_DIRECTORY, os.W_OK | os.X_OK):
         return _CONTAINER_DIRECTORY
     legacy, node = _locate_legacy_directory(), _compute_node_fingerprint(config)
-    own = legacy.with_name(f"{legacy.name}-{node}")
+    node_directory = legacy.with_name(f"{legacy.name}-{node}")
     if config.storage is None or config.storage.type != "postgresql":
-        return own
+        return node_directory
     # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
-    return legacy if not own.exists() and _is_available(legacy, node) else own
+    return legacy if not node_directory.exists() and _is_available(legacy, node) else node_directory
 
 
 def _locate_legacy_directory() -> Path:
@@ -60,7 +60,7 @@ def _compute_node_fingerprint(config: ServerConfig) -> str:
         parameters = {}
     database = [parameters.get(name, "") for name in ("host", "port", "dbname", "service")]
     database += [settings[name] for name in ("address", "database") if name in settings]
-    listener = next((each.address for each in config.listeners if each.type == "tcp"), "")
+    listener = next((candidate.address for candidate in config.listeners if candidate.type == "tcp"), "")
     return hashlib.sha256(repr([*database, settings.get("table", ""), listener]).encode()).hexdigest()[:12]
 
 

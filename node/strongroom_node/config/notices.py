@@ -121,7 +121,7 @@ def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
 def _list_changed_fields(value: Any, prefixes: tuple[str, ...]) -> list[str]:
     """Return the names of the fields that start with one of the prefixes and differ from their defaults."""
     return [
-        declared.name
-        for declared in fields(value)
-        if declared.name.startswith(prefixes) and getattr(value, declared.name) != declared.default
+        declaration.name
+        for declaration in fields(value)
+        if declaration.name.startswith(prefixes) and getattr(value, declaration.name) != declaration.default
     ]

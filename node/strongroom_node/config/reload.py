@@ -55,41 +55,41 @@ class ReloadPlan:
 def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
     """Compare a running configuration with a freshly loaded one."""
     changed: list[str] = []
-    waiting: list[str] = []
-    for declared in fields(ServerConfig):
-        name = declared.name
+    needs_restart: list[str] = []
+    for declaration in fields(ServerConfig):
+        name = declaration.name
         if name == "listeners" or getattr(old, name) == getattr(new, name):
             continue
-        (changed if name in RELOADABLE_SETTINGS else waiting).append(name)
+        (changed if name in RELOADABLE_SETTINGS else needs_restart).append(name)
     listeners, waiting_listeners = _plan_listener_reload(old, new)
     config = replace(old, listeners=listeners, **{name: getattr(new, name) for name in changed})
     return ReloadPlan(
         config,
         tuple(changed),
         tuple(listener for listener in listeners if listener.type == "tcp" and not listener.tls_disable),
-        (*waiting, *waiting_listeners),
+        (*needs_restart, *waiting_listeners),
     )
 
 
 def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
     """Return the running listeners with reloadable changes applied, and the rest as `listener ADDRESS: SETTING`."""
-    configured = {(listener.type, listener.address): listener for listener in new.listeners}
+    new_listeners = {(listener.type, listener.address): listener for listener in new.listeners}
     retained: list[ListenerConfig] = []
-    waiting: list[str] = []
+    needs_restart: list[str] = []
     for listener in old.listeners:
-        other = configured.pop((listener.type, listener.address), None)
+        other = new_listeners.pop((listener.type, listener.address), None)
         if other is None:
-            waiting.append(f"listener {listener.address}: removed")
+            needs_restart.append(f"listener {listener.address}: removed")
             retained.append(listener)
             continue
         changes = {
-            declared.name: getattr(other, declared.name)
-            for declared in fields(ListenerConfig)
-            if declared.compare and getattr(listener, declared.name) != getattr(other, declared.name)
+            declaration.name: getattr(other, declaration.name)
+            for declaration in fields(ListenerConfig)
+            if declaration.compare and getattr(listener, declaration.name) != getattr(other, declaration.name)
         }
-        waiting += [
+        needs_restart += [
             f"listener {listener.address}: {name}" for name in changes if name not in RELOADABLE_LISTENER_SETTINGS
         ]
         retained.append(replace(listener, **{k: v for k, v in changes.items() if k in RELOADABLE_LISTENER_SETTINGS}))
-    waiting += [f"listener {address}: added" for _, address in configured]
-    return tuple(retained), waiting
+    needs_restart += [f"listener {address}: added" for _, address in new_listeners]
+    return tuple(retained), needs_restart

@@ -20,7 +20,9 @@ def sanitize_config(config: ServerConfig) -> dict[str, Any]:
         if isinstance(value, float):
             value = int(value)
         sanitized[_RENAMED.get(name, name)] = list(value) if isinstance(value, tuple) else value
-    sanitized["listeners"] = [{"type": listener.type, "config": dict(listener.shown)} for listener in config.listeners]
+    sanitized["listeners"] = [
+        {"type": listener.type, "config": dict(listener.sanitized)} for listener in config.listeners
+    ]
     sanitized["seals"] = [{"type": seal.type, "disabled": seal.disabled} for seal in config.seals] or [
         {"type": "shamir", "disabled": False}
     ]

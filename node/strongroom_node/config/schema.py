@@ -134,12 +134,12 @@ SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = collect_
 def build_dev_config(address: str = "127.0.0.1:8200") -> ServerConfig:
     """Return the configuration of `server -dev`: in-memory storage and one listener without TLS."""
     host, port = split_address(address)
-    shown = f"[{host}]" if ":" in host else host
+    url_host = f"[{host}]" if ":" in host else host
     listener = ListenerConfig(
-        address=f"{shown}:{port}",
-        cluster_address=f"{shown}:{port + 1}",
+        address=f"{url_host}:{port}",
+        cluster_address=f"{url_host}:{port + 1}",
         tls_disable=True,
-        shown={"address": f"{shown}:{port}", "tls_disable": True},
+        sanitized={"address": f"{url_host}:{port}", "tls_disable": True},
     )
     return ServerConfig(
         storage=StorageConfig("inmem"),

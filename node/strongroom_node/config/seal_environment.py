@@ -18,7 +18,7 @@ from strongroom_node.config.sources import read_variable
 _HSM_SETTINGS: Final = (
     "lib slot token_label pin key_label key_id mechanism generate_key force_rw_session rsa_oaep_hash hmac_key_label"
 )
-_NAMED: Final[Mapping[str, Mapping[str, str]]] = {
+_VAULT_VARIABLES: Final[Mapping[str, Mapping[str, str]]] = {
     "awskms": {"kms_key_id": "AWSKMS_SEAL_KEY_ID"},
     "azurekeyvault": {"vault_name": "AZUREKEYVAULT_VAULT_NAME", "key_name": "AZUREKEYVAULT_KEY_NAME"},
     "gcpckms": {"key_ring": "GCPCKMS_SEAL_KEY_RING", "crypto_key": "GCPCKMS_SEAL_CRYPTO_KEY"},
@@ -39,7 +39,7 @@ _NAMED: Final[Mapping[str, Mapping[str, str]]] = {
 }
 """Maps each setting to its variable, without the prefix `BAO_` or `VAULT_`."""
 
-_FOREIGN: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
+_PROVIDER_VARIABLES: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "awskms": {
         "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
         "access_key": ("AWS_ACCESS_KEY_ID",),
@@ -58,7 +58,7 @@ _FOREIGN: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 }
 """Maps each setting to the provider's own variables; the first one that is set wins."""
 
-_WRITTEN_STAYS: Final = frozenset({"address", "token"})
+_STANZA_PRECEDENCE: Final = frozenset({"address", "token"})
 _CREDENTIALS: Final = frozenset({"access_key", "secret_key", "session_token"})
 """AWS credentials, which must all come from one source: a mix of two key pairs cannot sign a request."""
 
@@ -69,27 +69,27 @@ def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig
     if str(written.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal
     environment_settings = _read_variables(seal.type, environ)
-    stays = set(written) if seal.disabled else _WRITTEN_STAYS & set(written)
+    preserved = set(written) if seal.disabled else _STANZA_PRECEDENCE & set(written)
     if seal.type == "transit" and any(name.startswith("tls_") for name in seal.settings):
-        stays |= {name for name in environment_settings if name.startswith("tls_")}
+        preserved |= {name for name in environment_settings if name.startswith("tls_")}
     if seal.type == "awskms":
         if seal.disabled and _CREDENTIALS & set(written):
-            stays |= _CREDENTIALS
+            preserved |= _CREDENTIALS
         elif {"access_key", "secret_key"} <= set(environment_settings):
             environment_settings = (
                 dict.fromkeys(_CREDENTIALS, "") | environment_settings
             )  # a session token belongs to its keys
         else:
-            stays |= _CREDENTIALS
-    environment_settings = {name: value for name, value in environment_settings.items() if name not in stays}
+            preserved |= _CREDENTIALS
+    environment_settings = {name: value for name, value in environment_settings.items() if name not in preserved}
     return replace(seal, settings={**seal.settings, **environment_settings}) if environment_settings else seal
 
 
 def _read_variables(kind: str, environ: Mapping[str, str]) -> dict[str, str]:
-    named = {name: read_variable(environ, ending) for name, ending in _NAMED.get(kind, {}).items()}
-    values_by_name = {name: value[1] for name, value in named.items() if value is not None}
-    for name, variables in _FOREIGN.get(kind, {}).items():
-        value = next((environ[one] for one in variables if environ.get(one)), "")
+    variable_values = {name: read_variable(environ, suffix) for name, suffix in _VAULT_VARIABLES.get(kind, {}).items()}
+    values_by_name = {name: value[1] for name, value in variable_values.items() if value is not None}
+    for name, variables in _PROVIDER_VARIABLES.get(kind, {}).items():
+        value = next((environ[variable] for variable in variables if environ.get(variable)), "")
         if value:
             values_by_name[name] = value
     return values_by_name

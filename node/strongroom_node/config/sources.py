@@ -78,8 +78,8 @@ def _list_config_files(path: Path) -> Iterator[Path]:
 
 def _read_config_file(file: Path) -> str:
     try:
-        with file.open("rb") as opened:
-            raw = opened.read(FILE_BYTES_MAX + 1)
+        with file.open("rb") as stream:
+            raw = stream.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise ConfigInvalid(f"{file}: {error.strerror or 'cannot be read'}") from None
     if len(raw) > FILE_BYTES_MAX:

@@ -155,9 +155,9 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         raft_readers = collect_readers(RaftConfig)
         decoded_settings = decode_block({**raft_readers, **common}, body, report, {"retry_join", "type"})
         settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in common}
-        joined = [item for spelled in find_case_variants(body, "retry_join") for item in body.named(spelled)]
-        joins = tuple(_decode_retry_join(item.value, report) for item in joined)
-        raft = RaftConfig(**decoded_settings, retry_join=tuple(join for some in joins for join in some))
+        join_items = [item for variant in find_case_variants(body, "retry_join") for item in body.named(variant)]
+        joins = tuple(_decode_retry_join(item.value, report) for item in join_items)
+        raft = RaftConfig(**decoded_settings, retry_join=tuple(join for group in joins for join in group))
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
         return StorageConfig(kind, settings, raft, location)

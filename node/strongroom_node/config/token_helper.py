@@ -82,7 +82,7 @@ class ProgramTokenHelper:
         import subprocess  # noqa: PLC0415 -- keeps the start of the CLI fast
 
         try:
-            done = subprocess.run(  # noqa: S603  -- no shell; the user's own configuration names the program
+            process = subprocess.run(  # noqa: S603  -- no shell; the user's own configuration names the program
                 [self.path, verb],
                 input=stdin_bytes,
                 capture_output=True,
@@ -91,10 +91,10 @@ class ProgramTokenHelper:
             )
         except OSError as error:
             raise TokenHelperFailed(f'error with token helper "{self.path}": {error.strerror}') from error
-        if done.returncode:
-            stderr = done.stderr.decode("utf-8", "replace").strip()
-            raise TokenHelperFailed(f"{stderr or 'no message'}: exit status {done.returncode}")
-        return done.stdout
+        if process.returncode:
+            stderr = process.stderr.decode("utf-8", "replace").strip()
+            raise TokenHelperFailed(f"{stderr or 'no message'}: exit status {process.returncode}")
+        return process.stdout
 
 
 def load_token_helper(environment: Mapping[str, str]) -> TokenHelper:

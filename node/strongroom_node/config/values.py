@@ -80,8 +80,8 @@ def read_strings(name: str, value: Value) -> tuple[str, ...]:
     """Read a list of strings, or one comma-separated string."""
     if isinstance(value, ListValue):
         return tuple(read_string(name, part) for part in value.items)
-    joined = _require_scalar(name, value, "a list of strings").text
-    return tuple(part.strip() for part in joined.split(",") if part.strip())
+    text = _require_scalar(name, value, "a list of strings").text
+    return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
 def read_networks(name: str, value: Value) -> tuple[Network, ...]:
@@ -135,10 +135,10 @@ def _parse_headers(name: str, value: Value) -> dict[str, str]:
         if not isinstance(part, ObjectValue):
             raise HCLError(part.position, f"{name} must hold headers by name")
         for item in part.items:
-            joined = "; ".join(
+            text = "; ".join(
                 read_strings(name, item.value) if isinstance(item.value, ListValue) else [read_string(name, item.value)]
             )
-            if _HEADER.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in joined):
+            if _HEADER.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in text):
                 raise HCLError(item.position, f"{name}: not a header that HTTP can carry")
-            headers[item.name] = joined
+            headers[item.name] = text
     return headers

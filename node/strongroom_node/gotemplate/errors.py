@@ -23,7 +23,7 @@ class TemplateError(ValueError):
 class Excerpt(NamedTuple):
     """A part of an argument, for a FunctionError. It is shown only if the whole argument may be."""
 
-    whole: object
+    argument: object
     part: object
 
 
@@ -44,5 +44,7 @@ class FunctionError(Exception):
         """
         *parts, last = str(self).split("{}", len(self._values))
         excerpts = (value if isinstance(value, Excerpt) else Excerpt(value, value) for value in self._values)
-        shown = (part if any(whole is literal for literal in literals) else REDACTED for whole, part in excerpts)
-        return "".join(f"{part}{value}" for part, value in zip(parts, shown, strict=True)) + last
+        visible_parts = (
+            part if any(argument is literal for literal in literals) else REDACTED for argument, part in excerpts
+        )
+        return "".join(f"{part}{value}" for part, value in zip(parts, visible_parts, strict=True)) + last

@@ -186,7 +186,7 @@ class Evaluator:
         elif value:
             jump = self._run_body(block.body, value if block.keyword == "with" else dot)
         else:
-            jump = self._run_body(block.otherwise, dot)
+            jump = self._run_body(block.else_body, dot)
         self._depth -= 1
         self._scopes.pop()
         return jump
@@ -204,7 +204,7 @@ class Evaluator:
             self._scopes.pop()
             if jump == "break":
                 break
-        jump = self._run_body(block.otherwise, dot) if is_empty else ""
+        jump = self._run_body(block.else_body, dot) if is_empty else ""
         return "" if jump == "break" else jump  # as in Go, a `break` after `else` ends only this range
 
     def _iterate(self, collection: Any, pipeline: Pipeline) -> Iterable[tuple[Any, Any]]:
@@ -334,7 +334,9 @@ class Evaluator:
         try:
             if not is_shallow:
                 return self._call_metered(function, arguments)
-            self._budget.spend(sum(len(each) for each in arguments if isinstance(each, str)) // COPIED_BYTES_PER_STEP)
+            self._budget.spend(
+                sum(len(argument) for argument in arguments if isinstance(argument, str)) // COPIED_BYTES_PER_STEP
+            )
             return function(*arguments)
         except FunctionError as error:
             if self._node is last_argument:  # otherwise it failed inside a template that the function rendered

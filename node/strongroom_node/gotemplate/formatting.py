@@ -93,12 +93,12 @@ def sprintf(layout: str, *values: object) -> str:
 
 def _join(parts: Iterable[str], separator: str = "") -> str:
     """Join parts, but stop as soon as they are too large: a width applies to each element of a collection."""
-    accepted, size = [], 0
+    chunks, size = [], 0
     for part in parts:
         size += len(part)
         check_size(size)
-        accepted.append(part)
-    return separator.join(accepted)
+        chunks.append(part)
+    return separator.join(chunks)
 
 
 class _Printer:
@@ -271,8 +271,8 @@ def _format_other(value: object, spec: _Spec, depth: int) -> str | None:
     if to_string := find_method(value, "String"):
         return _format_string(to_string(), spec)
     if isinstance(value, Struct) and not (depth and value.go_type[0] == "*"):
-        shows_names = spec.verb == "v" and ("+" in spec.flags or "#" in spec.flags)
-        parts = (f"{name}:" * shows_names + _format(field, spec, depth + 1) for name, field in value.fields.items())
+        has_field_names = spec.verb == "v" and ("+" in spec.flags or "#" in spec.flags)
+        parts = (f"{name}:" * has_field_names + _format(field, spec, depth + 1) for name, field in value.fields.items())
         prefix = value.go_type.replace("*", "&") if spec.is_go_syntax else "&" * (value.go_type[0] == "*")
         return prefix + "{" + _join(parts, ", " if spec.is_go_syntax else " ") + "}"
     if spec.is_go_syntax:

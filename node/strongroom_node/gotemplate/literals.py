@@ -15,16 +15,16 @@ _NOT_PLAIN: Final = re.compile(r"[^ !#-&(-\[\]-~]")
 
 def unquote(literal: str) -> str:
     """Return the value of a string literal in any kind of quotes. Raises ValueError."""
-    mark, body = literal[0], literal[1:-1]
-    if mark == "`":
+    quote_character, body = literal[0], literal[1:-1]
+    if quote_character == "`":
         return body.replace("\r", "")
 
     def unescape(escape: re.Match[str]) -> str:
         code = escape[1]
         if len(code) <= 1:
-            if code != mark and code not in _ESCAPED:
+            if code != quote_character and code not in _ESCAPED:
                 raise ValueError("invalid syntax")
-            return _ESCAPED.get(code, mark)
+            return _ESCAPED.get(code, quote_character)
         number = int(code, 8) if code[0].isdigit() else int(code[1:], 16)
         if code[0] not in "uU":
             return from_bytes(bytes([number]))
@@ -35,13 +35,13 @@ def unquote(literal: str) -> str:
     return from_bytes(to_bytes(_ESCAPE.sub(unescape, body)))  # joins escaped bytes that form one character
 
 
-def quote(text: str, mark: str = '"', *, ascii_only: bool = False) -> str:
+def quote(text: str, quote_character: str = '"', *, ascii_only: bool = False) -> str:
     """Return the string literal for a text, as `%q` prints it."""
 
     def escape(match: re.Match[str]) -> str:
         character, code = match[0], ord(match[0])
         if character in "'\"":
-            return f"\\{mark}" if character == mark else character
+            return f"\\{quote_character}" if character == quote_character else character
         if character in _ESCAPES:
             return _ESCAPES[character]
         if code < 0x80 or is_invalid_byte(character):
@@ -50,7 +50,7 @@ def quote(text: str, mark: str = '"', *, ascii_only: bool = False) -> str:
             return character
         return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
-    return mark + replace_matches(_NOT_PLAIN, escape, text) + mark
+    return quote_character + replace_matches(_NOT_PLAIN, escape, text) + quote_character
 
 
 def parse_character(literal: str) -> int:
@@ -93,8 +93,8 @@ def parse_number(literal: str) -> int | float | complex:
 def split_digits(number: float) -> tuple[str, int]:
     """Return the shortest digits that identify a finite float, and the decimal exponent of the first one."""
     mantissa, _, exponent = repr(abs(number)).partition("e")
-    whole, _, fraction = mantissa.partition(".")
-    digits = (whole + fraction).lstrip("0")
+    integer_part, _, fraction = mantissa.partition(".")
+    digits = (integer_part + fraction).lstrip("0")
     if not digits:
         return "0", 0
     return digits.rstrip("0"), int(exponent or 0) + len(digits) - len(fraction) - 1

@@ -98,13 +98,13 @@ class Action(NamedTuple):
 
 
 class Block(NamedTuple):
-    """An `if`, `with` or `range`. An `else if` or `else with` is a block that is alone in `otherwise`."""
+    """An `if`, `with` or `range`. An `else if` or `else with` is a block that is alone in `else_body`."""
 
     offset: int
     keyword: str
     pipeline: Pipeline
     body: "Body"
-    otherwise: "Body"
+    else_body: "Body"
 
     def __str__(self) -> str:
         """Format the opening action."""

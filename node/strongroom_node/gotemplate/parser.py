@@ -67,7 +67,7 @@ class _Parser:
         self._is_lenient = syntax.is_lenient
         self._tokens = tokenize(source, syntax)
         self._token = next(self._tokens)
-        self._following = next(self._tokens, self._token)
+        self._lookahead = next(self._tokens, self._token)
         self._templates: dict[str, Body] = {}
         self._variables = {"$"}
         self._new_variables: list[str] = []
@@ -78,7 +78,7 @@ class _Parser:
     def parse_tree(self) -> Tree:
         body = []
         while self._token.kind is not Kind.EOF:
-            if self._token.kind is Kind.OPEN and self._following[:2] == (Kind.KEYWORD, "define"):
+            if self._token.kind is Kind.OPEN and self._lookahead[:2] == (Kind.KEYWORD, "define"):
                 self._action_offset = self._advance().offset
                 self._advance()
                 name = self._parse_name("define clause")
@@ -92,8 +92,8 @@ class _Parser:
         return Tree(self._name, self._source, self._templates)
 
     def _advance(self) -> Token:
-        token, self._token = self._token, self._following
-        self._following = next(self._tokens, self._token)
+        token, self._token = self._token, self._lookahead
+        self._lookahead = next(self._tokens, self._token)
         return token
 
     def _is_at(self, *texts: str) -> bool:
@@ -133,14 +133,14 @@ class _Parser:
 
     def _parse_definition(self, name: str, context: str) -> None:
         """Parse the body of a `define` or `block`, which sees no variable and no `range` around it."""
-        outer = self._variables, self._new_variables, self._is_in_range
+        outer_state = self._variables, self._new_variables, self._is_in_range
         self._variables, self._new_variables, self._is_in_range = {"$"}, [], False
         with self._nest():
             body, closing = self._parse_body()
         if closing.keyword != "end":
             raise self._build_error(f"unexpected {closing} in {context}", closing.offset)
         self._define(name, body, closing.offset)
-        self._variables, self._new_variables, self._is_in_range = outer
+        self._variables, self._new_variables, self._is_in_range = outer_state
 
     def _parse_body(self) -> tuple[Body, Jump]:
         """Parse statements, and return them with the `else` or `end` after them."""
@@ -181,20 +181,20 @@ class _Parser:
         keyword = self._advance().text
         variable_count, was_in_range = len(self._new_variables), self._is_in_range
         pipeline = self._parse_pipeline(keyword)
-        otherwise: Body = ()
+        else_body: Body = ()
         with self._nest():
             self._is_in_range |= keyword == "range"
             body, closing = self._parse_body()
             self._is_in_range = was_in_range
             if closing.keyword == "else" and self._is_at(keyword):
-                otherwise = (self._parse_block(),)  # its `end` closes both blocks
+                else_body = (self._parse_block(),)  # its `end` closes both blocks
             elif closing.keyword == "else":
-                otherwise, closing = self._parse_body()
+                else_body, closing = self._parse_body()
                 if closing.keyword != "end":
                     raise self._build_error(f"expected end; found {closing}", closing.offset)
         self._variables.difference_update(self._new_variables[variable_count:])
         del self._new_variables[variable_count:]
-        return Block(pipeline.offset, keyword, pipeline, body, otherwise)
+        return Block(pipeline.offset, keyword, pipeline, body, else_body)
 
     def _parse_template_call(self) -> TemplateCall:
         keyword = self._advance().text
@@ -233,7 +233,7 @@ class _Parser:
     def _parse_variables(self, context: str) -> tuple[tuple[str, ...], bool]:
         """Parse `$x :=`, `$x =` or `$key, $value :=`. Return the names, and whether the operator is `=`."""
         names: list[str] = []
-        while self._token.kind is Kind.VARIABLE and self._following.text in {":=", "=", ","}:
+        while self._token.kind is Kind.VARIABLE and self._lookahead.text in {":=", "=", ","}:
             names.append(self._advance().text)
             if names[-1] not in self._variables:
                 self._variables.add(names[-1])

@@ -22,7 +22,7 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.port import ClusterStore
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_storage.barrier.root_key_transfer import HANDED_OVER
+from strongroom_storage.barrier.root_key_transfer import KEY_TRANSFER_FORMAT
 from strongroom_storage.errors import RootKeyInvalid, StorageError
 
 _log = structlog.get_logger("core.ha")
@@ -69,7 +69,7 @@ class RootKeyDistributor:
         for node_id in members.addresses:
             if node_id != own and await self._send_key_message(node_id, NEXT_ROOT_KEY, successor):
                 having.add(node_id)
-        if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(HANDED_OVER):
+        if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(KEY_TRANSFER_FORMAT):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
         if missing := set(members.addresses) - having:
             _log.info(

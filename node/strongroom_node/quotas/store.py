@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.request import Request
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.view import FolderState
+from strongroom_storage.view import PrefixState
 
 EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
 """The paths that are exempt by default, because operators need them in an emergency."""
@@ -74,7 +74,7 @@ class QuotaStore:
         self._now = now
         self._generation = -1
         self._rules: dict[str, RateLimit] = {}
-        self._state: FolderState | None = None
+        self._state: PrefixState | None = None
         self._indexes: dict[str, int] = {}
         """A rule's index is part of its bucket keys, so rewriting the rule resets them in every process."""
         self._limits = RateLimits()

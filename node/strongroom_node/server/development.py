@@ -81,7 +81,7 @@ def with_tls(config: ServerConfig, certificates: DevCertificates) -> ServerConfi
         tls_disable=False,
         tls_cert_file=str(certificates.folder / CERTIFICATE_FILE),
         tls_key_file=str(certificates.folder / KEY_FILE),
-        shown={"address": config.listeners[0].address},
+        sanitized={"address": config.listeners[0].address},
     )
     return replace(config, listeners=(first, *config.listeners[1:]))
 

@@ -214,7 +214,7 @@ class SiteStore:
     def apply_shipped(self, operations: Sequence[Operation], progress: Progress) -> WriteFuture:
         """Queue the primary's operations in one transaction with the progress, so that each is applied once."""
         self.barrier.admit()
-        return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, shipped=operations)
+        return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, replicated=operations)
 
     def set_frozen(self, *, is_frozen: bool) -> None:
         """Start or stop rejecting local writes too, which the installation of a full copy would discard."""

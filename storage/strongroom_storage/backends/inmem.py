@@ -23,8 +23,8 @@ class InmemBackend:
         keys = records.keys()
 
         def seek(key: bytes) -> bytes | None:
-            at = records.bisect_left(key)
-            return keys[at] if at < len(keys) else None
+            position = records.bisect_left(key)
+            return keys[position] if position < len(keys) else None
 
         return seek
 
@@ -42,13 +42,13 @@ class InmemBackend:
         """Apply the changes in order."""
         records = self._records
         for key, record in changes:
-            old = records.get(key)
-            if old is not None:
-                self._bytes -= len(key) + len(old)
+            previous = records.get(key)
+            if previous is not None:
+                self._bytes -= len(key) + len(previous)
             if record is not None:
                 records[key] = record
                 self._bytes += len(key) + len(record)
-            elif old is not None:
+            elif previous is not None:
                 del records[key]
         self.epoch += 1
 

@@ -25,7 +25,7 @@ from strongroom_storage.files import has_space_for, sync_directory
 
 DATA_FILE: Final = "data.mdb"
 LOCK_FILE: Final = "lock.mdb"
-_RETIRED: Final = "retired-"
+_REPLACED_FILE: Final = "retired-"
 
 # How much a `LMDBReadView` reads before it releases its lock: well under a millisecond of work.
 _SLICE_RECORDS: Final = 64
@@ -33,10 +33,10 @@ _SLICE_BYTES: Final = 64 << 10
 
 # More than any one transaction writes. With less free space, an I/O error on commit is treated as a full disk, because
 # that is how LMDB reports a partial write.
-_ROOM_BYTES: Final = 64 << 20
+_FREE_BYTES_MIN: Final = 64 << 20
 
 # Enough for the lock file and the first pages. LMDB maps the lock file, so a full disk would cause a bus error.
-_NEW_BYTES: Final = 64 << 10
+_NEW_STORE_BYTES: Final = 64 << 10
 
 # Address space, not memory or disk. The map is doubled when it is full.
 MAP_BYTES_MIN: Final = 64 << 30
@@ -65,18 +65,18 @@ class LMDBBackend:
         self.file = directory / DATA_FILE
         if not (read_only or (directory / LOCK_FILE).exists()):
             directory.mkdir(mode=0o700, exist_ok=True)
-            if not has_space_for(directory, _NEW_BYTES):
+            if not has_space_for(directory, _NEW_STORE_BYTES):
                 raise StoreFull(f"no space left for {self.file}")
         self._env = _open_environment(directory, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
             self.clear_stale_readers()
-            for retired in directory.glob(_RETIRED + "*"):
+            for retired in directory.glob(_REPLACED_FILE + "*"):
                 retired.unlink()
         self._snapshot: LMDBSnapshot | None = None
         self._resident = ResidentLimit(self.file)
         self._page_bytes = int(self._env.stat()["psize"])
         self._map_bytes_min = map_bytes_min
-        self._moments: set[LMDBReadView] = set()
+        self._read_views: set[LMDBReadView] = set()
         self._epochs_before = 0
         self._renew_reader()
         info = self._env.info()
@@ -115,13 +115,13 @@ class LMDBBackend:
 
     def scan_keys(self, key: bytes, /) -> Callable[[int], list[bytes]]:
         """Return a function that reads keys in batches from `key` on."""
-        return self._run(key, values=False)
+        return self._scan(key, values=False)
 
     def scan_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
         """Scan like `scan_keys`, but return (key, record) pairs."""
-        return self._run(key, values=True)
+        return self._scan(key, values=True)
 
-    def _run(self, key: bytes, *, values: bool) -> Callable[[int], list[Any]]:
+    def _scan(self, key: bytes, *, values: bool) -> Callable[[int], list[Any]]:
         cursor = self._reader.cursor()
         iterator: Iterator[Any] | None = None
 
@@ -141,7 +141,7 @@ class LMDBBackend:
 
         Raises StoreFull if the disk is full; the store is then unchanged.
         """
-        self._run_write_transaction(partial(_change, changes))
+        self._run_write_transaction(partial(_apply_changes, changes))
 
     def _run_write_transaction(self, write: Callable[[Any], None]) -> None:
         """Call `write` in one transaction, and retry with a larger map if the map is full. Raises StoreFull."""
@@ -164,7 +164,7 @@ class LMDBBackend:
         """Raise StoreFull if a transaction was aborted because the disk is full. The store is then unchanged."""
         code = getattr(error, "code", 0)  # only errors without a class of their own have a code
         is_full = isinstance(error, lmdb.DiskError) or code == errno.EDQUOT
-        if is_full or (code == errno.EIO and not has_space_for(self.file.parent, _ROOM_BYTES)):
+        if is_full or (code == errno.EIO and not has_space_for(self.file.parent, _FREE_BYTES_MIN)):
             raise StoreFull(f"no space left for {self.file}") from error
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
@@ -225,12 +225,12 @@ class LMDBBackend:
 
     def open_read_view(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
-        read_view = LMDBReadView(self._env.begin(), self._moments.discard)
-        self._moments.add(read_view)
+        read_view = LMDBReadView(self._env.begin(), self._read_views.discard)
+        self._read_views.add(read_view)
         return read_view
 
     def _close_read_views(self) -> None:
-        for read_view in list(self._moments):
+        for read_view in list(self._read_views):
             read_view.close()
 
     def replace_with(self, file: Path) -> Path:
@@ -239,7 +239,7 @@ class LMDBBackend:
         If the file system supports hard links, the old file is kept at the returned path. Freeing it is slow, so the
         caller should delete it in the background.
         """
-        retired = self.file.with_name(f"{_RETIRED}{self.epoch}")
+        retired = self.file.with_name(f"{_REPLACED_FILE}{self.epoch}")
         with suppress(OSError):
             os.link(self.file, retired)
         self._close_read_views()
@@ -268,7 +268,7 @@ class LMDBBackend:
         self._env.close()
 
 
-def _change(changes: Sequence[Change], writer: Any) -> None:
+def _apply_changes(changes: Sequence[Change], writer: Any) -> None:
     put, delete = writer.put, writer.delete
     for key, record in changes:
         if record is None:
@@ -294,27 +294,27 @@ class LMDBReadView:
     thread and waits for the batch that is being read.
     """
 
-    def __init__(self, transaction: Any, forget: Callable[["LMDBReadView"], None]) -> None:
+    def __init__(self, transaction: Any, on_close: Callable[["LMDBReadView"], None]) -> None:
         self._transaction: Any = transaction
-        self._forget = forget
+        self._on_close = on_close
         # If the transaction were aborted during a cursor operation, the cursor would follow freed pages.
-        self._reading = Lock()
+        self._read_lock = Lock()
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate over all (key, record) pairs in key order. Raises StoreCorrupt if the view has been closed."""
-        with self._reading:
+        with self._read_lock:
             cursor = self._require_transaction().cursor()
-            is_found = cursor.first()
-        while is_found:
-            with self._reading:
+            has_record = cursor.first()
+        while has_record:
+            with self._read_lock:
                 self._require_transaction()
                 items: list[tuple[bytes, bytes]] = []
                 size = 0
-                while is_found and size < _SLICE_BYTES and len(items) < _SLICE_RECORDS:
+                while has_record and size < _SLICE_BYTES and len(items) < _SLICE_RECORDS:
                     key, record = item = cursor.item()
                     items.append(item)
                     size += len(key) + len(record)
-                    is_found = cursor.next()
+                    has_record = cursor.next()
             yield from items
 
     def _require_transaction(self) -> Any:
@@ -324,12 +324,12 @@ class LMDBReadView:
 
     def close(self) -> None:
         """Allow the store to reuse the pinned pages. Idempotent."""
-        with self._reading:
+        with self._read_lock:
             transaction, self._transaction = self._transaction, None
             if transaction is not None:
                 transaction.abort()
         if transaction is not None:
-            self._forget(self)
+            self._on_close(self)
 
 
 def _open_environment(directory: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool = False) -> Any:

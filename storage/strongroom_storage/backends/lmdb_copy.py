@@ -14,7 +14,7 @@ META_PAGES: Final = 2
 # Journal syncs wait for the chunk that is being written. Their median latency was 12 ms with 8 MiB chunks, 2 ms with 1
 # MiB chunks, and 0.2 ms without a copy. The smaller chunks make the copy take 50 % longer.
 _CHUNK_BYTES: Final = 1 << 20
-_NOT_OFFERED: Final = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
+_UNSUPPORTED_ERRORS: Final = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
 
 class LMDBSnapshot:
@@ -25,7 +25,7 @@ class LMDBSnapshot:
         self._source = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
         self._size = page_bytes * pages
         self._metas = os.pread(self._source, META_PAGES * page_bytes, 0)
-        self._is_lost = False
+        self._is_invalidated = False
 
     def copy_to(self, target: Path, is_stopping: Callable[[], bool] = bool) -> bool:
         """Write the store to a new file and sync it. Return False if the snapshot was invalidated or stopped.
@@ -35,54 +35,54 @@ class LMDBSnapshot:
         file = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         try:
             os.ftruncate(file, self._size)
-            at = len(self._metas)
-            while at < self._size:
-                if is_stopping() or self._is_lost:
+            offset = len(self._metas)
+            while offset < self._size:
+                if is_stopping() or self._is_invalidated:
                     return False
-                copied = copy_file_bytes(self._source, file, at, min(_CHUNK_BYTES, self._size - at))
+                copied_bytes = copy_file_bytes(self._source, file, offset, min(_CHUNK_BYTES, self._size - offset))
                 os.fdatasync(file)
-                if copied == 0:
+                if copied_bytes == 0:
                     break  # trailing pages that were never written
-                at += copied
+                offset += copied_bytes
             os.pwrite(file, self._metas, 0)
             os.fsync(file)
         finally:
             os.close(file)
-        return not self._is_lost
+        return not self._is_invalidated
 
     def invalidate(self) -> None:
         """Invalidate the snapshot and any copy in progress. Call this before its pages are reused."""
-        self._is_lost = True
+        self._is_invalidated = True
 
     def release(self) -> None:
         """Allow the store to reuse the pinned pages."""
-        self._is_lost = True
+        self._is_invalidated = True
         self._transaction.abort()
         os.close(self._source)
 
 
-def copy_file_bytes(source: int, target: int, at: int, count: int) -> int:
+def copy_file_bytes(source: int, target: int, offset: int, count: int) -> int:
     """Copy bytes between two files at the same offset, in the kernel if possible. Return the count, 0 at EOF."""
     if hasattr(os, "copy_file_range"):  # Python builds that target an old glibc, such as conda-forge's, lack it
         try:
-            return os.copy_file_range(source, target, count, at, at)
+            return os.copy_file_range(source, target, count, offset, offset)
         except OSError as error:
-            if error.errno not in _NOT_OFFERED:
+            if error.errno not in _UNSUPPORTED_ERRORS:
                 raise
-    return os.pwrite(target, os.pread(source, count, at), at)
+    return os.pwrite(target, os.pread(source, count, offset), offset)
 
 
 def copy_file(source: Path, target: Path) -> None:
     """Copy a file to a new file and sync the copy."""
-    reading = os.open(source, os.O_RDONLY | os.O_CLOEXEC)
-    writing = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    source_descriptor = os.open(source, os.O_RDONLY | os.O_CLOEXEC)
+    target_descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
-        at = 0
-        while copied := copy_file_bytes(reading, writing, at, _CHUNK_BYTES):
-            os.fdatasync(writing)
-            at += copied
-        os.ftruncate(writing, os.fstat(reading).st_size)
-        os.fsync(writing)
+        offset = 0
+        while copied_bytes := copy_file_bytes(source_descriptor, target_descriptor, offset, _CHUNK_BYTES):
+            os.fdatasync(target_descriptor)
+            offset += copied_bytes
+        os.ftruncate(target_descriptor, os.fstat(source_descriptor).st_size)
+        os.fsync(target_descriptor)
     finally:
-        os.close(reading)
-        os.close(writing)
+        os.close(source_descriptor)
+        os.close(target_descriptor)

@@ -12,14 +12,14 @@ from typing import BinaryIO, Final
 from strongroom_storage.errors import StoreCorrupt
 
 # Source: mdb.c of LMDB 0.9, with 64-bit numbers: MDB_meta, MDB_page, MDB_node, MDB_IDL.
-_FREE_ROOT_AT: Final = 80
-_TRANSACTION_AT: Final = 144
+_FREE_ROOT_OFFSET: Final = 80
+_TRANSACTION_OFFSET: Final = 144
 _NO_PAGE: Final = (1 << 64) - 1
 _PAGE: Final = Struct("<10xHH2x")  # flags, end of the list of nodes
 _NODE: Final = Struct("<HHHH")  # size or page (low, middle), flags or page (high), size of the key
 _NUMBER: Final = Struct("<Q")
 _IS_BRANCH: Final = 1
-_IS_APART: Final = 1  # the value is stored in overflow pages
+_IS_OVERFLOW: Final = 1  # the value is stored in overflow pages
 
 
 def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
@@ -30,9 +30,9 @@ def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
     written = file.stat().st_size // page_bytes
     if written >= pages:
         return
-    with file.open("rb") as opened:
+    with file.open("rb") as stream:
         try:
-            free = _read_free_pages(opened, page_bytes, written)
+            free = _read_free_pages(stream, page_bytes, written)
         except (error, OSError, OverflowError):
             free = set()
     written = file.stat().st_size // page_bytes  # another process may have used some of them since
@@ -47,18 +47,18 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
         file.seek(number * page_bytes)
         return file.read(size)
 
-    latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_AT))
-    waiting, free = [_NUMBER.unpack_from(latest, _FREE_ROOT_AT)[0]], set[int]()
-    while waiting and waiting[-1] != _NO_PAGE:
-        page = read(waiting.pop())
+    latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_OFFSET))
+    pending_pages, free = [_NUMBER.unpack_from(latest, _FREE_ROOT_OFFSET)[0]], set[int]()
+    while pending_pages and pending_pages[-1] != _NO_PAGE:
+        page = read(pending_pages.pop())
         flags, end = _PAGE.unpack_from(page)
-        for at in unpack_from(f"<{(end - _PAGE.size) // 2}H", page, _PAGE.size):
-            low, middle, high, key_bytes = _NODE.unpack_from(page, at)
+        for offset in unpack_from(f"<{(end - _PAGE.size) // 2}H", page, _PAGE.size):
+            low, middle, high, key_bytes = _NODE.unpack_from(page, offset)
             if flags & _IS_BRANCH:
-                waiting.append(low | middle << 16 | high << 32)
+                pending_pages.append(low | middle << 16 | high << 32)
                 continue
-            numbers, start, size = page, at + _NODE.size + key_bytes, low | middle << 16
-            if high & _IS_APART:
+            numbers, start, size = page, offset + _NODE.size + key_bytes, low | middle << 16
+            if high & _IS_OVERFLOW:
                 numbers, start = read(_NUMBER.unpack_from(page, start)[0], _PAGE.size + size), _PAGE.size
             free.update(number for number in unpack_from(f"<{size // 8}Q", numbers, start)[1:] if number >= first)
     return free

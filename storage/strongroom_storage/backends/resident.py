@@ -73,8 +73,8 @@ def find_mapping(file: Path) -> tuple[int, int] | None:
         return None
     device = f"{os.major(status.st_dev):02x}:{os.minor(status.st_dev):02x}"
     for line in lines:
-        span, rights, _, on, inode, *_ = line.split(maxsplit=5)
-        if rights == "r--s" and inode == str(status.st_ino) and on == device:
+        span, permissions, _, device_number, inode, *_ = line.split(maxsplit=5)
+        if permissions == "r--s" and inode == str(status.st_ino) and device_number == device:
             start, end = (int(part, 16) for part in span.split("-"))
             return start, end - start
     return None

@@ -29,7 +29,7 @@ from strongroom_storage.view import StorageView
 from strongroom_storage.write_future import WriteFuture
 
 _KEYS_CLASS: Final = "keys"
-_FRAMED_AT: Final = BODY_OFFSET + frame.HEADER.size
+_FRAME_OFFSET: Final = BODY_OFFSET + frame.HEADER.size
 
 
 class Barrier:
@@ -62,7 +62,7 @@ class Barrier:
         self._generations: dict[str, tuple[int, int]] = {}
         self._transactions = 0
         self._unsettled = 0
-        self._is_blind = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
+        self._has_dropped_overlay = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
 
     # Hooks of the layers above
 
@@ -101,7 +101,7 @@ class Barrier:
         self.keys.wipe()
         self.checked.clear()
         self.in_flight.clear()
-        self._is_blind = self._unsettled > 0
+        self._has_dropped_overlay = self._unsettled > 0
 
     def on_store_replaced(self) -> None:
         """Clear all caches and load the new keyring after the entire store was replaced.
@@ -161,7 +161,7 @@ class Barrier:
 
     def open(self, key: bytes, record: bytes) -> bytes:
         """Decrypt a record. Raises BarrierSealed, FrameInvalid or KeyTermUnknown."""
-        aead = self.keys.by_start.get(record[FLAGS_OFFSET:_FRAMED_AT])
+        aead = self.keys.by_prefix.get(record[FLAGS_OFFSET:_FRAME_OFFSET])
         if aead is None:
             raise self._build_missing_key_error(record)
         return frame.open_frame(aead, key, record, BODY_OFFSET)
@@ -181,18 +181,21 @@ class Barrier:
         self.require_unsealed()
         if self.fence.prefixes is not None:
             self.fence.check_view(prefix)
-        if self._is_blind:
+        if self._has_dropped_overlay:
             raise LogBusy("writes from before the barrier was sealed are still in flight")
         self.keys.require_current()
         self._log.admit()
 
     def submit(
-        self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = (), shipped: Sequence[Operation] = ()
+        self,
+        writes: Mapping[bytes, bytes | None],
+        decoded: Sequence[Decoded] = (),
+        replicated: Sequence[Operation] = (),
     ) -> WriteFuture:
         """Encrypt and queue one transaction, or raise BarrierSealed, WriteFenced or KeyTermExhausted.
 
         The objects in `decoded` update the cache once the transaction is applied, which saves decoding them again.
-        `shipped` holds another site's operations, which are already encrypted and commit together with the writes.
+        `replicated` holds another site's operations, which are already encrypted and commit together with the writes.
         """
         seal_record = self.keys.seal_record
         if seal_record is None:
@@ -202,7 +205,7 @@ class Barrier:
         operations: list[Operation] = [
             (key, None if value is None else seal_record(key, value)) for key, value in writes.items()
         ]
-        committed = self._log.submit([*shipped, *operations] if shipped else operations)
+        committed = self._log.submit([*replicated, *operations] if replicated else operations)
         self._transactions += 1
         self._unsettled += 1
         writer = self._transactions
@@ -220,4 +223,4 @@ class Barrier:
                 self.checked.update_if_cached(path, committed.result(), decode, decoded_value, len(value))
         self.in_flight.remove_writer(keys, writer)
         self._unsettled -= 1
-        self._is_blind = self._is_blind and self._unsettled > 0
+        self._has_dropped_overlay = self._has_dropped_overlay and self._unsettled > 0

@@ -22,19 +22,19 @@ def seal_frame(key: AEAD, term: int, path: bytes, plaintext: bytes) -> bytes:
     return HEADER.pack(term, VERSION) + key.seal(plaintext, path)
 
 
-def read_frame_term(record: bytes, at: int = 0) -> int:
-    """Return the key term of the frame at offset `at`. Raises FrameInvalid."""
-    if len(record) < at + OVERHEAD_BYTES:
+def read_frame_term(record: bytes, offset: int = 0) -> int:
+    """Return the key term of the frame at offset `offset`. Raises FrameInvalid."""
+    if len(record) < offset + OVERHEAD_BYTES:
         raise FrameInvalid("a frame is truncated")
-    term, version = HEADER.unpack_from(record, at)
+    term, version = HEADER.unpack_from(record, offset)
     if version != VERSION:
         raise FrameInvalid(f"a frame has version {version}; this program knows {VERSION}")
     return int(term)
 
 
-def open_frame(key: AEAD, path: bytes, record: bytes, at: int = 0) -> bytes:
-    """Decrypt the frame at offset `at`. Raises FrameInvalid if the frame was modified or the path differs.
+def open_frame(key: AEAD, path: bytes, record: bytes, offset: int = 0) -> bytes:
+    """Decrypt the frame at offset `offset`. Raises FrameInvalid if the frame was modified or the path differs.
 
     The header is not associated data: a modified term selects another key, and a modified version is rejected.
     """
-    return key.open(record, path, at + HEADER.size)
+    return key.open(record, path, offset + HEADER.size)

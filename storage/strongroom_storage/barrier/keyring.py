@@ -101,10 +101,10 @@ class Keyring:
         return cls.decode(AEAD(root_key).open(sealed, path, 1))
 
     @classmethod
-    def decode(cls, plain: bytes) -> Self:
+    def decode(cls, plaintext: bytes) -> Self:
         """Decode the output of `encode`. Raises StoreCorrupt."""
         try:
-            stored = codec.unpack(plain)
+            stored = codec.unpack(plaintext)
             terms = tuple(KeyTerm(int(t), SecretBytes(k), float(i), int(n)) for t, k, i, n in stored["terms"])
             operations_max, interval_seconds, is_enabled = stored["rotation"]
         except (CodecInvalid, KeyError, TypeError, ValueError) as error:

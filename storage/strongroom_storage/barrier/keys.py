@@ -33,16 +33,16 @@ class BarrierKeys:
         self.is_behind = False
         """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
         self.by_term: dict[int, AEAD] = {}
-        self.by_start: dict[bytes, AEAD] = {}
+        self.by_prefix: dict[bytes, AEAD] = {}
         """The ciphers by `build_record_prefix` prefix, for lookup on reads."""
         self.seal_record: Callable[[bytes, bytes], bytes] | None = None
         """Encrypts a key's value under the active term, and returns the record without its index."""
         self.replacements = 0
         """How many times the entire store has been replaced."""
-        self._heirs = RootKeyCandidates()
+        self._candidates = RootKeyCandidates()
         self._backend = backend
         self._generation = generation
-        self._seen_generation = 0
+        self._loaded_generation = 0
         self._root_key = SecretBytes(b"")
 
     def load(self, root_key: bytes) -> None:
@@ -59,11 +59,11 @@ class BarrierKeys:
         if self.keyring is not None:
             self.keyring.wipe()
         self._root_key.wipe()
-        self._heirs.wipe()
+        self._candidates.wipe()
         self.is_behind = False
         self.keyring = None
         self.by_term = {}
-        self.by_start = {}
+        self.by_prefix = {}
         self.seal_record = None
 
     # Tracking the stored keyring
@@ -73,7 +73,7 @@ class BarrierKeys:
 
         Raises RootKeyInvalid if this node cannot decrypt the keyring; the caller must then seal the node.
         """
-        if self.keyring is not None and self._generation() != self._seen_generation:
+        if self.keyring is not None and self._generation() != self._loaded_generation:
             self.reload()
 
     def reload(self) -> None:
@@ -86,7 +86,7 @@ class BarrierKeys:
             root_key, keyring = self._decrypt_with_successor()
             self._root_key.wipe()
             self._root_key = SecretBytes(root_key)
-            self._heirs.adopt(root_key)
+            self._candidates.adopt(root_key)
         self._install_keyring(keyring)
 
     def on_store_replaced(self) -> None:
@@ -97,12 +97,12 @@ class BarrierKeys:
         try:
             self.reload()
         except RootKeyInvalid:
-            self.by_start = {}  # the new store may use other keys for the same terms
+            self.by_prefix = {}  # the new store may use other keys for the same terms
             raise
 
     def expect_root_key(self, root_key: bytes) -> None:
         """Remember a root key that the stored keyring is about to be encrypted with."""
-        self._heirs.add(root_key)
+        self._candidates.add(root_key)
 
     # The root key
 
@@ -130,7 +130,7 @@ class BarrierKeys:
         Raises BarrierSealed, or RootKeyInvalid if that member shares no key term with this node.
         """
         self.require_keyring()
-        self._heirs.add(decrypt_successor_key(self.by_term, successor))
+        self._candidates.add(decrypt_successor_key(self.by_term, successor))
         if self.is_behind:
             with suppress(RootKeyInvalid):
                 self.reload()
@@ -168,7 +168,7 @@ class BarrierKeys:
 
     def _decrypt_with_successor(self) -> tuple[bytes, Keyring]:
         """Return the successor root key that decrypts the stored keyring, together with that keyring."""
-        for root_key in self._heirs.candidates(self.by_term, self._backend.get(SUCCESSOR_KEY)):
+        for root_key in self._candidates.candidates(self.by_term, self._backend.get(SUCCESSOR_KEY)):
             try:
                 return root_key, self._decrypt_keyring(root_key)
             except RootKeyInvalid:
@@ -182,10 +182,10 @@ class BarrierKeys:
         }
         for term in keyring.terms:
             self.by_term[term.term].sealed = max(self.by_term[term.term].sealed, term.encryptions)
-        self.by_start = {build_record_prefix(term): aead for term, aead in self.by_term.items()}
+        self.by_prefix = {build_record_prefix(term): aead for term, aead in self.by_term.items()}
         self.keyring = keyring
         self.is_behind = False
-        self._seen_generation = self._generation()
+        self._loaded_generation = self._generation()
         active = keyring.active.term
         start, seal = build_record_prefix(active), self.by_term[active].seal
         self.seal_record = lambda key, value: start + seal(value, key)

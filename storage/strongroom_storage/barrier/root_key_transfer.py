@@ -18,7 +18,7 @@ from strongroom_storage.errors import CodecInvalid, FrameInvalid, RootKeyInvalid
 # Nested under the keyring's key, so that only the barrier can read or write it.
 SUCCESSOR_KEY: Final = b"core/keyring/root-key"
 
-HANDED_OVER: Final = 2
+KEY_TRANSFER_FORMAT: Final = 2
 """The first node format in which members send each other a new root key. Older nodes read it from the store."""
 
 CANDIDATES_MAX: Final = 4

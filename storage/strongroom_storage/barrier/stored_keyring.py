@@ -10,7 +10,7 @@ from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm, RotationConfig
 from strongroom_storage.barrier.keys import BarrierKeys, build_record_prefix
 from strongroom_storage.barrier.plain import build_plain_operations
-from strongroom_storage.barrier.root_key_transfer import HANDED_OVER, SUCCESSOR_KEY, build_successor_record
+from strongroom_storage.barrier.root_key_transfer import KEY_TRANSFER_FORMAT, SUCCESSOR_KEY, build_successor_record
 from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
@@ -59,13 +59,13 @@ class StoredKeyring:
         """Return whether a keyring is stored."""
         return self._backend.get(KEYRING_KEY) is not None
 
-    async def initialize(self, root_key: bytes, plain: Mapping[str, bytes] | None = None) -> None:
-        """Create the first keyring and store it in one commit with the `plain` records. The barrier stays sealed."""
+    async def initialize(self, root_key: bytes, plain_records: Mapping[str, bytes] | None = None) -> None:
+        """Create the first keyring and store it in one commit with `plain_records`. The barrier stays sealed."""
         async with self._lock:
             if self.is_initialized:
                 raise BarrierInitialized("the barrier is initialized already")
             keyring = Keyring.create(random_bytes(KEY_BYTES), self._clock())
-            await self._store_keyring(keyring, root_key, build_plain_operations(plain or {}))
+            await self._store_keyring(keyring, root_key, build_plain_operations(plain_records or {}))
             keyring.wipe()
 
     def status(self) -> KeyStatus:
@@ -103,30 +103,30 @@ class StoredKeyring:
     async def rekey(
         self,
         root_key: bytes,
-        plain: Mapping[str, bytes] | None = None,
-        renewed: Mapping[str, bytes | None] | None = None,
+        plain_records: Mapping[str, bytes] | None = None,
+        encrypted_records: Mapping[str, bytes | None] | None = None,
     ) -> None:
         """Encrypt the keyring with a new root key, add a key term, and store records in the same commit.
 
-        The new term is needed because anyone who had the old root key can read the terms stored under it. `plain`
-        records stay readable while sealed; `renewed` records are encrypted under the new term. Other members must
-        already have received the `successor`. Once the write is queued, cancellation is deferred until it completes.
-        Behind a write fence no term is added, because another site numbers the terms.
+        The new term is needed because anyone who had the old root key can read the terms stored under it.
+        `plain_records` stay readable while sealed; `encrypted_records` are encrypted under the new term. Other members
+        must already have received the `successor`. Once the write is queued, cancellation is deferred until it
+        completes. Behind a write fence no term is added, because another site numbers the terms.
         """
         keys = self._keys
         async with self._lock:
             keyring = keys.require_keyring().with_counts(keys.get_encryption_counts())
             if self._fence.prefixes is None:
                 keyring = keyring.with_new_term(random_bytes(KEY_BYTES), self._clock())
-            record = None if self._all_read(HANDED_OVER) else build_successor_record(keys.by_term, root_key)
+            record = None if self._all_read(KEY_TRANSFER_FORMAT) else build_successor_record(keys.by_term, root_key)
             keys.expect_root_key(root_key)
             await self._store_keyring(
                 keyring,
                 root_key,
                 [
-                    *build_plain_operations(plain or {}),
+                    *build_plain_operations(plain_records or {}),
                     (SUCCESSOR_KEY, record),
-                    *_encrypt_records(keyring.active, renewed or {}),
+                    *_encrypt_records(keyring.active, encrypted_records or {}),
                 ],
             )
 
@@ -158,7 +158,9 @@ class StoredKeyring:
         """Store a keyring under the current root key. Call with the lock held."""
         await self._store_keyring(keyring.with_counts(self._keys.get_encryption_counts()), self._keys.root_key())
 
-    async def _store_keyring(self, keyring: Keyring, root_key: bytes, more: Sequence[Operation] = ()) -> None:
+    async def _store_keyring(
+        self, keyring: Keyring, root_key: bytes, extra_operations: Sequence[Operation] = ()
+    ) -> None:
         """Store a keyring and other records, then load the stored keyring. Call with the lock held.
 
         The stored and in-memory keyrings must not diverge, or the next rotation would restore the old root key. A
@@ -168,10 +170,10 @@ class StoredKeyring:
             raise RootKeyInvalid("the root key has a wrong length")
         self._keys.require_current()
         self._log.admit()
-        self._fence.check_keys([KEYRING_KEY, *(key for key, _ in more)])
+        self._fence.check_keys([KEYRING_KEY, *(key for key, _ in extra_operations)])
         replacements = self._keys.replacements
         body = bytes([FLAGS_ROOT]) + keyring.encrypt(root_key, KEYRING_KEY)
-        stored = self._log.submit([(KEYRING_KEY, body), *more])
+        stored = self._log.submit([(KEYRING_KEY, body), *extra_operations])
         cancelled: asyncio.CancelledError | None = None
         while not stored.is_settled:
             try:

@@ -30,21 +30,21 @@ class AEAD:
         self._decrypt = cipher.decrypt
         self.sealed = sealed
 
-    def seal(self, plaintext: bytes, associated: bytes) -> bytes:
+    def seal(self, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt and return nonce | ciphertext | tag. Raises KeyTermExhausted after 2**32 messages."""
         if self.sealed >= MESSAGES_MAX:
             raise KeyTermExhausted("the key has sealed 2**32 messages and must be rotated")
         self.sealed += 1
         nonce = random_bytes(NONCE_BYTES)
-        return nonce + self._encrypt(nonce, plaintext, associated)
+        return nonce + self._encrypt(nonce, plaintext, associated_data)
 
-    def open(self, sealed: bytes, associated: bytes, at: int = 0) -> bytes:
-        """Decrypt the output of `seal`, starting at offset `at`. Raises FrameInvalid."""
-        body = at + NONCE_BYTES
+    def open(self, sealed: bytes, associated_data: bytes, offset: int = 0) -> bytes:
+        """Decrypt the output of `seal`, starting at offset `offset`. Raises FrameInvalid."""
+        body = offset + NONCE_BYTES
         if len(sealed) < body + TAG_BYTES:
             raise FrameInvalid("an encrypted record is truncated")
         try:
-            return self._decrypt(sealed[at:body], sealed[body:], associated)
+            return self._decrypt(sealed[offset:body], sealed[body:], associated_data)
         except InvalidTag:
             raise FrameInvalid("a sealed record does not open: it was changed or moved") from None
 

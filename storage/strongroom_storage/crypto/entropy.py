@@ -10,8 +10,8 @@ from typing import Final
 BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
 
 # Four byte values map to each character. The remaining eight are discarded to avoid modulo bias.
-_BASE62_UNFAIR: Final = bytes(range(62 * 4, 256))
-_BASE62_OF_BYTES: Final = BASE62.encode() * 4 + bytes(len(_BASE62_UNFAIR))
+_BASE62_BIASED_BYTES: Final = bytes(range(62 * 4, 256))
+_BASE62_OF_BYTES: Final = BASE62.encode() * 4 + bytes(len(_BASE62_BIASED_BYTES))
 
 random_bytes = os.urandom
 
@@ -20,7 +20,7 @@ def random_base62(length: int) -> str:
     """Generate `length` uniformly distributed letters and digits (5.95 bits per character)."""
     letters = b""
     while len(letters) < length:
-        letters += os.urandom(length - len(letters) + 4).translate(_BASE62_OF_BYTES, _BASE62_UNFAIR)
+        letters += os.urandom(length - len(letters) + 4).translate(_BASE62_OF_BYTES, _BASE62_BIASED_BYTES)
     return letters[:length].decode()
 
 
@@ -31,23 +31,23 @@ class UUIDSource:
     between two that it received. Not thread-safe and not fork-safe.
     """
 
-    __slots__ = ("_at", "_digits", "_start")
+    __slots__ = ("_digits", "_offset", "_start")
 
     def __init__(self) -> None:
         """Start with an empty pool, which the first call fills."""
         self._start = self._digits = ""
-        self._at = 0
+        self._offset = 0
 
     def __call__(self) -> str:
         """Return the next UUID (in the format of RFC 9562, version 4)."""
-        at = self._at
-        end = self._at = at + 15
+        offset = self._offset
+        end = self._offset = offset + 15
         if end > len(self._digits):
             self._start, self._digits = random_uuid()[:20], os.urandom(4096).hex()
-            at, end = 0, 15
-            self._at = end
+            offset, end = 0, 15
+            self._offset = end
         digits = self._digits
-        return f"{self._start}{digits[at : at + 3]}-{digits[at + 3 : end]}"
+        return f"{self._start}{digits[offset : offset + 3]}-{digits[offset + 3 : end]}"
 
 
 def random_uuid() -> str:

@@ -12,7 +12,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 
 KEY_ID_BYTES_MAX: Final = 255
 _MAGIC: Final = b"SRK\x01"
-_KEY_ID_AT: Final = len(_MAGIC) + 1
+_KEY_ID_OFFSET: Final = len(_MAGIC) + 1
 
 
 def seal_envelope(key: bytes, key_id: str, plaintext: bytes) -> bytes:
@@ -29,9 +29,9 @@ def seal_envelope(key: bytes, key_id: str, plaintext: bytes) -> bytes:
 
 def read_envelope_key_id(envelope: bytes) -> str:
     """Return an envelope's key ID, without authenticating it. Raises UnwrapFailed for a malformed envelope."""
-    if len(envelope) < _KEY_ID_AT or not envelope.startswith(_MAGIC):
+    if len(envelope) < _KEY_ID_OFFSET or not envelope.startswith(_MAGIC):
         raise UnwrapFailed("the wrapped key has an unknown format")
-    name = envelope[_KEY_ID_AT : _KEY_ID_AT + envelope[_KEY_ID_AT - 1]]
+    name = envelope[_KEY_ID_OFFSET : _KEY_ID_OFFSET + envelope[_KEY_ID_OFFSET - 1]]
     try:
         return name.decode()
     except UnicodeDecodeError:
@@ -41,7 +41,7 @@ def read_envelope_key_id(envelope: bytes) -> str:
 def open_envelope(key: bytes, envelope: bytes) -> bytes:
     """Decrypt an envelope. Raises UnwrapFailed if the key is wrong or the envelope was modified."""
     read_envelope_key_id(envelope)
-    body_at = _KEY_ID_AT + envelope[_KEY_ID_AT - 1]
+    body_at = _KEY_ID_OFFSET + envelope[_KEY_ID_OFFSET - 1]
     try:
         return AEAD(key).open(envelope, envelope[:body_at], body_at)
     except FrameInvalid:

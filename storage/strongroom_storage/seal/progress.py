@@ -23,47 +23,47 @@ class ShareCollector:
     are therefore tracked separately, so that unauthenticated clients cannot stop them from forming a complete set.
     """
 
-    __slots__ = ("_shares", "_vouched")
+    __slots__ = ("_authenticated", "_shares")
 
     def __init__(self) -> None:
         self._shares: list[SecretBytes] = []
-        self._vouched: list[SecretBytes] = []
+        self._authenticated: list[SecretBytes] = []
 
     def __len__(self) -> int:
         """Return the number of distinct shares."""
-        return len(self._shares) + len(self._vouched)
+        return len(self._shares) + len(self._authenticated)
 
     def has(self, share: bytes) -> bool:
         """Return whether a share was already submitted, comparing it with all shares in constant time."""
-        seen = False
-        for held_share in (*self._shares, *self._vouched):
-            seen |= hmac.compare_digest(held_share.reveal(), share)
-        return seen
+        is_present = False
+        for held_share in (*self._shares, *self._authenticated):
+            is_present |= hmac.compare_digest(held_share.reveal(), share)
+        return is_present
 
-    def add(self, share: bytes, *, is_vouched: bool = False) -> None:
+    def add(self, share: bytes, *, is_authenticated: bool = False) -> None:
         """Add a share."""
-        (self._vouched if is_vouched else self._shares).append(SecretBytes(share))
+        (self._authenticated if is_authenticated else self._shares).append(SecretBytes(share))
 
     def take(self, threshold: int) -> list[bytes] | None:
         """Remove and return a set of shares once `threshold` is reached; otherwise return None.
 
-        If the vouched shares reach the threshold, they are returned alone. Otherwise they are returned with the others
+        If the authenticated shares suffice, they are returned alone. Otherwise they are returned with the others
         and also retained, because a failure may be caused by the unauthenticated shares.
         """
         if len(self) < threshold:
             return None
-        is_enough = len(self._vouched) >= threshold
-        shares = [share.reveal() for share in (*(() if is_enough else self._shares), *self._vouched)]
-        vouched = [] if is_enough else [SecretBytes(share.reveal()) for share in self._vouched]
+        has_threshold = len(self._authenticated) >= threshold
+        shares = [share.reveal() for share in (*(() if has_threshold else self._shares), *self._authenticated)]
+        authenticated = [] if has_threshold else [SecretBytes(share.reveal()) for share in self._authenticated]
         self.wipe()
-        self._vouched = vouched
+        self._authenticated = authenticated
         return shares
 
     def wipe(self) -> None:
         """Wipe every share."""
-        for share in (*self._shares, *self._vouched):
+        for share in (*self._shares, *self._authenticated):
             share.wipe()
-        self._shares, self._vouched = [], []
+        self._shares, self._authenticated = [], []
 
     def __repr__(self) -> str:
         """Show only the number of shares."""
@@ -133,7 +133,7 @@ class RekeyProgress:
         return self._new_key is not None
 
     def offer(
-        self, nonce: str, share: bytes, threshold: int, word: str = "generation", *, is_vouched: bool = False
+        self, nonce: str, share: bytes, threshold: int, word: str = "generation", *, is_authenticated: bool = False
     ) -> list[bytes] | None:
         """Add an old share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""
         if self.is_verifying:
@@ -143,7 +143,7 @@ class RekeyProgress:
             )
         if nonce != self.nonce:
             raise CeremonyRejected(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
-        return _collect_share(self.shares, share, threshold, f"{word} operation", is_vouched=is_vouched)
+        return _collect_share(self.shares, share, threshold, f"{word} operation", is_authenticated=is_authenticated)
 
     def begin_verification(self, new_key: bytes, fresh_nonce: str) -> None:
         """Hold the new key until its shares are verified. Call this after the old shares were accepted."""
@@ -151,7 +151,7 @@ class RekeyProgress:
         self._new_key = SecretBytes(new_key)
         self.verification_nonce = fresh_nonce
 
-    def offer_verification(self, nonce: str, share: bytes, *, is_vouched: bool = False) -> list[bytes] | None:
+    def offer_verification(self, nonce: str, share: bytes, *, is_authenticated: bool = False) -> list[bytes] | None:
         """Add a new share, and return the complete set at the *new* threshold. Raises CeremonyRejected."""
         if not self.is_verifying:
             raise CeremonyRejected("no rekey verification in progress")
@@ -160,7 +160,7 @@ class RekeyProgress:
                 f'incorrect nonce supplied; nonce for this verify operation is "{self.verification_nonce}"'
             )
         return _collect_share(
-            self.verified, share, self.order.plan.threshold, "verify operation", is_vouched=is_vouched
+            self.verified, share, self.order.plan.threshold, "verify operation", is_authenticated=is_authenticated
         )
 
     def matches(self, key: bytes) -> bool:
@@ -193,13 +193,13 @@ class RootGeneration:
     shares: ShareCollector = field(default_factory=ShareCollector)
     is_guarded: bool = False
 
-    def offer(self, nonce: str, share: bytes, threshold: int, *, is_vouched: bool = False) -> list[bytes] | None:
+    def offer(self, nonce: str, share: bytes, threshold: int, *, is_authenticated: bool = False) -> list[bytes] | None:
         """Add a share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""
         if nonce != self.nonce:
             raise CeremonyRejected(
                 f'incorrect nonce supplied; nonce for this root generation operation is "{self.nonce}"'
             )
-        return _collect_share(self.shares, share, threshold, "generation operation", is_vouched=is_vouched)
+        return _collect_share(self.shares, share, threshold, "generation operation", is_authenticated=is_authenticated)
 
     def wipe(self) -> None:
         """Wipe the shares and drop the one-time password."""
@@ -209,10 +209,10 @@ class RootGeneration:
 
 def mask_token(token: str, otp: str) -> bytes:
     """XOR a token with a one-time password. Raises CeremonyRejected if their lengths differ."""
-    plain, mask = token.encode(), otp.encode()
-    if len(plain) != len(mask):
+    token_bytes, mask = token.encode(), otp.encode()
+    if len(token_bytes) != len(mask):
         raise CeremonyRejected("OTP string is wrong length")
-    return bytes(left ^ right for left, right in zip(plain, mask, strict=True))
+    return bytes(left ^ right for left, right in zip(token_bytes, mask, strict=True))
 
 
 def group_by_fingerprint(fingerprints: Sequence[str], encrypted: Sequence[bytes]) -> dict[str, list[str]]:
@@ -224,9 +224,9 @@ def group_by_fingerprint(fingerprints: Sequence[str], encrypted: Sequence[bytes]
 
 
 def _collect_share(
-    collector: ShareCollector, share: bytes, threshold: int, name: str, *, is_vouched: bool
+    collector: ShareCollector, share: bytes, threshold: int, name: str, *, is_authenticated: bool
 ) -> list[bytes] | None:
     if collector.has(share):
         raise CeremonyRejected(f"given key has already been provided during this {name}")
-    collector.add(share, is_vouched=is_vouched)
+    collector.add(share, is_authenticated=is_authenticated)
     return collector.take(threshold)

@@ -61,16 +61,16 @@ def _choose_coordinates(count: int, entropy: Callable[[int], bytes]) -> list[int
 
 def _compute_weights(coordinates: Sequence[int]) -> list[int]:
     """Compute the Lagrange weights at zero: for each x, the product of other / (other - x). One inversion each."""
-    everything = 1
+    full_product = 1
     for x in coordinates:
-        everything = multiply(everything, x)
+        full_product = multiply(full_product, x)
     weights = []
     for x in coordinates:
         denominator = x  # cancels x itself from the product of all coordinates
         for other in coordinates:
             if other != x:
                 denominator = multiply(denominator, other ^ x)
-        weights.append(multiply(everything, invert(denominator)))
+        weights.append(multiply(full_product, invert(denominator)))
     return weights
 
 

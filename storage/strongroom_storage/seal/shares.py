@@ -13,7 +13,7 @@ KEY_BYTES: Final = 32
 SHARE_BYTES_MIN: Final = 16
 """The length of the shortest AES key. A shorter share was mistyped."""
 SHARE_BYTES_MAX: Final = KEY_BYTES + shamir.SHARE_OVERHEAD_BYTES
-_TYPED_CHARACTERS_MAX: Final = 1024
+_INPUT_CHARACTERS_MAX: Final = 1024
 """Far above the 66 characters of a hex-encoded share. Longer input is never decoded."""
 
 
@@ -58,14 +58,14 @@ def combine_shares(shares: Sequence[bytes], threshold: int) -> bytes:
     return shamir.combine(shares)
 
 
-def decode_share(typed: str) -> bytes:
+def decode_share(share_text: str) -> bytes:
     """Decode a share from up to a kilobyte of hexadecimal or base64.
 
     Base64 can look like hexadecimal, so hexadecimal is preferred only if it yields a plausible length. Raises
     ShareInvalid, whose message never includes the input.
     """
-    text = typed.replace("\r", "").replace("\n", "")
-    if len(text) > _TYPED_CHARACTERS_MAX:
+    text = share_text.replace("\r", "").replace("\n", "")
+    if len(text) > _INPUT_CHARACTERS_MAX:
         raise ShareInvalid(f"key is longer than maximum {SHARE_BYTES_MAX} bytes")
     try:
         share = binascii.unhexlify(text)

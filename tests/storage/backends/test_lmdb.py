@@ -229,7 +229,7 @@ def test_lmdb_error_becomes_store_full_only_if_space_is_exhausted(
     def fail(_changes: object, _writer: object) -> None:
         raise error
 
-    monkeypatch.setattr("strongroom_storage.backends.lmdb._change", fail)
+    monkeypatch.setattr("strongroom_storage.backends.lmdb._apply_changes", fail)
     monkeypatch.setattr("strongroom_storage.backends.lmdb.has_space_for", lambda _directory, _size: has_space)
     with pytest.raises(StoreFull if is_full else lmdb.Error):
         store.apply([(b"k", b"v")])

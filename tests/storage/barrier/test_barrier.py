@@ -240,10 +240,10 @@ async def test_format_is_readable_only_if_the_cluster_and_every_other_reader_rea
 async def test_seal_wipes_the_root_key_the_term_keys_and_pending_root_keys(vault: Any) -> None:
     keys = vault.barrier.keys
     keys.expect_root_key(OTHER_ROOT)
-    secrets = [keys._root_key, keys.keyring.active.key, *keys._heirs._keys]
+    secrets = [keys._root_key, keys.keyring.active.key, *keys._candidates._keys]
     vault.barrier.seal()
     assert [len(secret) for secret in secrets] == [0, 0, 0]
-    assert (keys.by_term, keys.by_start, keys.seal_record) == ({}, {}, None)
+    assert (keys.by_term, keys.by_prefix, keys.seal_record) == ({}, {}, None)
 
 
 async def test_prefix_of_the_root_key_is_not_the_root_key(vault: Any) -> None:

@@ -102,7 +102,7 @@ async def test_standby_without_the_new_root_key_raises_not_active_until_it_impor
     standby.keys.import_root_key(vault.barrier.keys.export_root_key())
     assert standby.view("").get("new") == b"v"
     assert standby.keys.is_root_key(ROOT[::-1])
-    assert not standby.keys._heirs._keys
+    assert not standby.keys._candidates._keys
 
 
 async def test_root_key_export_of_another_cluster_is_rejected(vault: Any, create_vault: Any) -> None:

@@ -42,7 +42,7 @@ async def test_fence_rejects_plain_records_and_key_changes_outside_it(vault: Any
         ((), barrier.keyring.rotate),
         ((b"core/keyring",), barrier.keyring.rotate),
         ((b"core/keyring",), lambda: barrier.keyring.set_rotation(barrier.keyring.rotation)),
-        ((b"core/keyring",), lambda: barrier.keyring.rekey(bytes(32), renewed={"shared/a": b""})),
+        ((b"core/keyring",), lambda: barrier.keyring.rekey(bytes(32), encrypted_records={"shared/a": b""})),
         ((b"core/keyring/",), lambda: barrier.keyring.rekey(bytes(32))),
     ):
         barrier.fence.prefixes = prefixes

@@ -135,18 +135,18 @@ def test_backup_groups_shares_by_pgp_fingerprint():
 def test_share_is_a_duplicate_whatever_its_position_and_whether_or_not_it_was_vouched():
     generation = RootGeneration("n")
     for share, is_vouched in ((b"a", False), (b"b", True), (b"c", True)):
-        generation.offer("n", share, 5, is_vouched=is_vouched)
+        generation.offer("n", share, 5, is_authenticated=is_vouched)
     for share in (b"a", b"b", b"c"):
         for is_vouched in (False, True):
             with pytest.raises(CeremonyRejected, match="already been provided"):
-                generation.offer("n", share, 5, is_vouched=is_vouched)
+                generation.offer("n", share, 5, is_authenticated=is_vouched)
 
 
 def test_vouched_shares_survive_a_mixed_set_and_are_wiped_after_their_own():
     progress = RekeyProgress(REKEY_PARAMETERS, "n")
-    assert progress.offer("n", b"a", 2, is_vouched=True) is None
+    assert progress.offer("n", b"a", 2, is_authenticated=True) is None
     assert progress.offer("n", b"forged", 2) == [b"forged", b"a"]
-    assert progress.offer("n", b"b", 2, is_vouched=True) == [b"a", b"b"]
+    assert progress.offer("n", b"b", 2, is_authenticated=True) == [b"a", b"b"]
     assert len(progress.shares) == 0
 
 

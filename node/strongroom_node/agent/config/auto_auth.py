@@ -59,12 +59,12 @@ def _decode_method(block: Block, report: NoticeCollector) -> MethodConfig:
 
 
 def _decode_method_settings(method_type: str, block: Block, report: NoticeCollector) -> dict[str, Any]:
-    declared = METHODS[method_type]
-    readers = {name: (name, setting.read) for name, setting in declared.items()}
-    settings = {name: setting.default for name, setting in declared.items()}
+    method_settings = METHODS[method_type]
+    readers = {name: (name, setting.read) for name, setting in method_settings.items()}
+    settings = {name: setting.default for name, setting in method_settings.items()}
     for config in list_blocks(block.body, "config"):
         settings |= decode_block(readers, config.body, report)
-    for name, setting in declared.items():
+    for name, setting in method_settings.items():
         if not setting.has_effect and settings[name]:
             report.warn(f"{name} has no effect in this version", block.position)
         if setting.is_required and not settings[name]:

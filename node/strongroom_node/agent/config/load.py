@@ -60,7 +60,7 @@ class _Merger:
         self._program = program
         self._environ = environ
         self._fields: dict[str, Any] = {}
-        self._places: dict[str, SourceLocation] = {}
+        self._locations: dict[str, SourceLocation] = {}
         self._notices: list[ConfigNotice] = []
         self._api_proxy_names: set[str] = set()
         """The settings that the `api_proxy` block names, even with their default value."""
@@ -98,16 +98,16 @@ class _Merger:
             return
         value = self._single[name](block, report)
         if name in self._fields and self._fields[name] != value:
-            report.warn(f"{name} replaces the whole block at {self._places[name]}", block.position)
+            report.warn(f"{name} replaces the whole block at {self._locations[name]}", block.position)
         self._fields[name] = value
-        self._places[name] = report.locate(block.position)
+        self._locations[name] = report.locate(block.position)
         if name == "api_proxy":
             self._api_proxy_names = {item.name.lower() for item in block.body.items}
 
     def _add_repeated(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
         field_name, labels, decode_block = _REPEATED[name]
         for block in list_blocks(tree, name, labels):
-            self._places.setdefault(name, report.locate(block.position))
+            self._locations.setdefault(name, report.locate(block.position))
             with self._collect_errors(report):
                 self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, report))
 
@@ -122,7 +122,7 @@ class _Merger:
         self._apply_environment()
         config = self._move_cache_settings(AgentConfig(program=self._program, **self._fields))
         # After a block failed to decode, the rules would wrongly report it as missing.
-        errors = self.errors or find_errors(config, self._places)
+        errors = self.errors or find_errors(config, self._locations)
         return LoadedConfig(config, tuple(self._notices), tuple(errors))
 
     def _apply_environment(self) -> None:
@@ -139,22 +139,24 @@ class _Merger:
         if config.cache is None:
             return config
         defaults = APIProxyConfig()
-        moved = {
+        moved_settings = {
             name: getattr(config.cache, name)
             for name in ("use_auto_auth_token", "enforce_consistency", "when_inconsistent")
             if getattr(config.cache, name) != getattr(defaults, name)
         }
         if self._program == "proxy":
-            self._warn_about_cache_settings(moved)
-            moved = {name: value for name, value in moved.items() if name not in self._api_proxy_names}
-        if not moved:
+            self._warn_about_cache_settings(moved_settings)
+            moved_settings = {
+                name: value for name, value in moved_settings.items() if name not in self._api_proxy_names
+            }
+        if not moved_settings:
             return config
         api_proxy = config.api_proxy or defaults
-        for name in moved:
+        for name in moved_settings:
             if getattr(api_proxy, name) != getattr(defaults, name):
-                self.errors.append(f"{self._places['cache']}: {name} is set in both cache and api_proxy")
-        self._places.setdefault("api_proxy", self._places["cache"])
-        return replace(config, api_proxy=replace(api_proxy, **moved))
+                self.errors.append(f"{self._locations['cache']}: {name} is set in both cache and api_proxy")
+        self._locations.setdefault("api_proxy", self._locations["cache"])
+        return replace(config, api_proxy=replace(api_proxy, **moved_settings))
 
     def _warn_about_cache_settings(self, names: Iterable[str]) -> None:
         """Warn about the agent's older settings in a proxy, where Vault ignores them."""
@@ -164,4 +166,4 @@ class _Merger:
                 text, hint = f"{name} has no effect in cache", "api_proxy sets it"
             elif name == "use_auto_auth_token":
                 hint = f"every client of a listener can use the proxy's token; remove it, or {hint}"
-            self._notices.append(ConfigNotice(text, self._places["cache"], hint))
+            self._notices.append(ConfigNotice(text, self._locations["cache"], hint))

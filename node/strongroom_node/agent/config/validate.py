@@ -7,11 +7,13 @@ from strongroom_node.agent.config.schema import AgentConfig
 from strongroom_node.config.report import SourceLocation
 
 
-def find_errors(config: AgentConfig, places: Mapping[str, SourceLocation]) -> list[str]:
-    """Return a message for each broken rule. `places` has the location of each top-level block."""
+def find_errors(config: AgentConfig, locations: Mapping[str, SourceLocation]) -> list[str]:
+    """Return a message for each broken rule. `locations` has the location of each top-level block."""
     rules = (*_list_proxy_rules(config), *_list_auth_rules(config), *_list_exec_rules(config))
     errors = [
-        f"{places[block]}: {reason}" if block in places else reason for is_broken, block, reason in rules if is_broken
+        f"{locations[block]}: {reason}" if block in locations else reason
+        for is_broken, block, reason in rules
+        if is_broken
     ]
     return errors + list(_find_duplicates(config))
 

@@ -120,9 +120,9 @@ class LeaseCache:
             await self._watchers.check_token(request.token, request.namespace)
         record = build_record(key, request, response, started_at)
         if record is not None and not any(
-            record.matches(each) or each.value == record.owner != "" for each in evictions
+            record.matches(eviction) or eviction.value == record.owner != "" for eviction in evictions
         ):
-            if any(each.value == record.creator != "" for each in evictions):
+            if any(eviction.value == record.creator != "" for eviction in evictions):
                 record.withdraw()
             self._add(record)
         return response
@@ -145,7 +145,7 @@ class LeaseCache:
 
     def _add(self, record: LeaseRecord) -> None:
         is_managed = record.owner in ("", self._auto_auth_token) or record.owner in self._tokens
-        if not is_managed or record.key in self._entries or not self._has_room(record):
+        if not is_managed or record.key in self._entries or not self._has_capacity(record):
             return
         entry = self._entries[record.key] = _Entry(record, _RecordRenewer(self._session, record, self.changed.set))
         self._bytes += len(record.body)
@@ -158,7 +158,7 @@ class LeaseCache:
             entry.cleanup.enter_context(subscription)
         self.changed.set()
 
-    def _has_room(self, record: LeaseRecord) -> bool:
+    def _has_capacity(self, record: LeaseRecord) -> bool:
         was_full = self._is_full
         self._is_full = len(self._entries) >= ENTRIES_MAX or self._bytes + len(record.body) > BYTES_MAX
         if self._is_full and not was_full:

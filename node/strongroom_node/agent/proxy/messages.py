@@ -80,8 +80,8 @@ class ProxyRequest:
 
     def with_header(self, name: str, value: str) -> Self:
         """Return a copy in which the header has only this value. An empty value removes the header."""
-        others = tuple(pair for pair in self.headers if pair[0].lower() != name.lower())
-        return replace(self, headers=(*others, (name, value)) if value else others)
+        other_headers = tuple(pair for pair in self.headers if pair[0].lower() != name.lower())
+        return replace(self, headers=(*other_headers, (name, value)) if value else other_headers)
 
     def parse_body(self) -> dict[str, Any]:
         """Return the body if it is a JSON object, and otherwise an empty dict."""
@@ -117,8 +117,8 @@ def build_error_response(status: int, *errors: str) -> Response:
 def set_headers(response: Response, headers: dict[str, str]) -> Response:
     """Return a copy of a response with these headers added or replaced."""
     names = {name.lower() for name in headers}
-    others = [pair for pair in response.header_pairs if pair[0].lower() not in names]
-    return build_response(response.status, [*others, *headers.items()], response.body)
+    other_headers = [pair for pair in response.header_pairs if pair[0].lower() not in names]
+    return build_response(response.status, [*other_headers, *headers.items()], response.body)
 
 
 def mark_hit(response: Response, age_seconds: float) -> Response:

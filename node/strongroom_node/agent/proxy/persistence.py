@@ -18,7 +18,7 @@ from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_file
 from strongroom_node.agent.auto_auth import AutoAuth
 from strongroom_node.agent.config.schema import PersistConfig
 from strongroom_node.agent.errors import AgentFailed, describe_error
-from strongroom_node.agent.fetch import Fetched, Fetcher
+from strongroom_node.agent.fetch import Fetcher, FetchResult
 from strongroom_node.agent.proxy.cache_file import (
     FILE_BYTES_MAX,
     CacheContents,
@@ -155,22 +155,22 @@ class _PersistentFetcher(Fetcher):
         super().__init__(runtime, session)
         self._cache = cache
 
-    async def fetch(self, dependency: Dependency, token: str, api_path: str) -> Fetched:
+    async def fetch(self, dependency: Dependency, token: str, api_path: str) -> FetchResult:
         if not isinstance(dependency, SecretRead | SecretWrite):
             return await super().fetch(dependency, token, api_path)
         description = json.dumps([type(dependency).__name__, *dataclasses.astuple(dependency)])
         key = hashlib.sha256(description.encode()).hexdigest()
         lease = self._cache.get_restored_template_lease(key)
-        fetched = None if lease is None else await self._resume_lease(lease, token)
-        if fetched is None:
+        fetch_result = None if lease is None else await self._resume_lease(lease, token)
+        if fetch_result is None:
             started_at = self._runtime.clock.time()
-            fetched = await super().fetch(dependency, token, api_path)
-            is_leased = fetched.refresh.kind == "lease"
-            lease = TemplateLease(encode_json(fetched.envelope.to_dict()), started_at) if is_leased else None
+            fetch_result = await super().fetch(dependency, token, api_path)
+            is_leased = fetch_result.refresh.kind == "lease"
+            lease = TemplateLease(encode_json(fetch_result.envelope.to_dict()), started_at) if is_leased else None
         self._cache.save_lease(key, lease, token)
-        return fetched
+        return fetch_result
 
-    async def _resume_lease(self, lease: TemplateLease, token: str) -> Fetched | None:
+    async def _resume_lease(self, lease: TemplateLease, token: str) -> FetchResult | None:
         """Return the secret with its remaining TTL, or None if it must be replaced. Raises ClientError in an outage."""
         envelope = _parse_body(lease.body)
         remaining = lease.fetched_at + envelope.lease_duration - self._runtime.clock.time()
@@ -185,7 +185,7 @@ class _PersistentFetcher(Fetcher):
             remaining = parse_envelope(response.json()).lease_duration
         if remaining <= envelope.lease_duration * (1 - self._runtime.config.template_config.lease_renewal_threshold):
             return None
-        return Fetched(parse_secret(lease.body), Refresh("lease", remaining), envelope)
+        return FetchResult(parse_secret(lease.body), Refresh("lease", remaining), envelope)
 
 
 def _parse_body(body: bytes) -> ResponseEnvelope:

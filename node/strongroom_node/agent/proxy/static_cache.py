@@ -1,4 +1,4 @@
-"""The cache of KV secrets. The server vouches for each entry through a watch with the token that read it."""
+"""The cache of KV secrets. Each entry is validated by a watch on the server, with the token that read it."""
 
 import asyncio
 import re
@@ -35,7 +35,7 @@ _ACCESS_CHANGE: Final = re.compile(
 """Writes that can change any token's access to any secret."""
 
 
-class _Name(NamedTuple):
+class _EntryKey(NamedTuple):
     """What identifies an entry. `namespace` is the header's; `path` may lead further down."""
 
     token: str
@@ -45,11 +45,11 @@ class _Name(NamedTuple):
 
 @dataclass(slots=True, eq=False, repr=False)
 class _Entry:
-    """One token's watch on one secret, and the response that it vouches for."""
+    """One token's watch on one secret, and the response that the watch keeps valid."""
 
     subscription: Subscription = field(init=False)
     cleanup: ExitStack = field(default_factory=ExitStack)
-    notified: asyncio.Event = field(default_factory=asyncio.Event)
+    invalidations: asyncio.Event = field(default_factory=asyncio.Event)
     generation: int = 0
     """Counts invalidations. A response is cached only if none happened while it was in flight."""
     response: Response | None = None
@@ -62,7 +62,7 @@ class _Entry:
 
     def handle_change(self) -> None:
         self.invalidate()
-        self.notified.set()
+        self.invalidations.set()
 
 
 class StaticSecretCache:
@@ -73,12 +73,12 @@ class StaticSecretCache:
 
     def __init__(self, session: Session, watchers: TokenWatchers, age_seconds_max: float) -> None:
         self._clock, self._watchers, self._age_seconds_max = session.clock, watchers, age_seconds_max
-        self._entries: dict[_Name, _Entry] = {}
+        self._entries: dict[_EntryKey, _Entry] = {}
         """Least recently used first."""
 
     def look_up(self, request: ProxyRequest) -> Response | None:
         """Return the response that this token got before, if the server is watching the secret for it right now."""
-        name = _Name(request.token, request.namespace, request.api_path)
+        name = _EntryKey(request.token, request.namespace, request.api_path)
         entry = self._entries.get(name)
         if entry is None or entry.response is None or entry.key != request.compute_key(_CLIENT_HEADERS):
             return None
@@ -92,7 +92,7 @@ class StaticSecretCache:
         """Forward a request, and cache the response if it is a KV secret whose index was known before the read."""
         if not self._is_candidate(request):
             return await forward()
-        name = _Name(request.token, request.namespace, request.api_path)
+        name = _EntryKey(request.token, request.namespace, request.api_path)
         if (entry := self._entries.get(name)) is None:
             # Only a response shows that the path is a KV secret, so the first read is repeated once it is watched.
             response = await forward()
@@ -101,7 +101,7 @@ class StaticSecretCache:
             entry = self._entries.get(name) or self._watch(name)
             with suppress(TimeoutError):
                 async with asyncio.timeout(INDEX_WAIT_SECONDS):
-                    await entry.notified.wait()
+                    await entry.invalidations.wait()
             if not entry.subscription.index:
                 return response
         # Index 0 means "absent". It could hide a secret that is created, read and deleted between two comparisons.
@@ -147,7 +147,7 @@ class StaticSecretCache:
             and not request.token.startswith(_BATCH_TOKEN_PREFIXES)
         )
 
-    def _watch(self, name: _Name) -> _Entry:
+    def _watch(self, name: _EntryKey) -> _Entry:
         token, namespace, path = name
         entry = self._entries[name] = _Entry(fetched_at=self._clock.monotonic())
         watcher = entry.cleanup.enter_context(self._watchers.acquire(token, namespace))
@@ -162,7 +162,7 @@ class StaticSecretCache:
             size -= 0 if entry.response is None else len(entry.response.body)
             self._remove(name)
 
-    def _remove(self, name: _Name) -> None:
+    def _remove(self, name: _EntryKey) -> None:
         entry = self._entries.pop(name)
         entry.handle_change()
         entry.cleanup.close()

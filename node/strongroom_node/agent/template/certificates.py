@@ -54,7 +54,10 @@ def _hash_key(der: bytes) -> str:
 
 def _add_certificate(bundle: PEMBundle, der: bytes) -> PEMBundle:
     certificate, pem = x509.load_der_x509_certificate(der), _encode_pem("CERTIFICATE", der)
-    if any(isinstance(each.value, x509.BasicConstraints) and each.value.ca for each in certificate.extensions):
+    if any(
+        isinstance(extension.value, x509.BasicConstraints) and extension.value.ca
+        for extension in certificate.extensions
+    ):
         chain = bundle.ca_chain if pem in bundle.ca_chain else (*bundle.ca_chain, pem)
         return replace(bundle, ca=chain[0], ca_chain=chain)
     not_before, not_after = certificate.not_valid_before_utc, certificate.not_valid_after_utc

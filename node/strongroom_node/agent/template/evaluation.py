@@ -46,7 +46,7 @@ class Result:
     """The values of `pkiCert`, each with its private key only if the template reads it."""
     lost_keys: tuple[PKICertificate, ...] = ()
     """The missing dependencies that have a value without the private key. They must be issued again."""
-    lone_keys: tuple[PKICertificate, ...] = ()
+    unpaired_keys: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
     missing_values: tuple[str, ...] = ()
     """Describes the first few places where the output has `<no value>`."""
@@ -96,7 +96,7 @@ class Template:
             missing_values=tuple(
                 starmap(self._describe_missing, islice(evaluator.missing_values.items(), _WARNINGS_MAX))
             ),
-            lone_keys=tuple(
+            unpaired_keys=tuple(
                 request for request, (_, names) in external.certificates.items() if names & {"Cert", "Key"} == {"Key"}
             ),
         )

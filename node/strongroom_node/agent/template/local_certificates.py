@@ -78,9 +78,9 @@ def _list_extensions(
     ]
     if is_ca:
         extensions.append(x509.SubjectKeyIdentifier.from_public_key(key.public_key()))
-    for each in () if ca is None else ca.extensions:
-        if isinstance(each.value, x509.SubjectKeyIdentifier):
-            extensions.append(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(each.value))  # noqa: PERF401
+    for extension in () if ca is None else ca.extensions:
+        if isinstance(extension.value, x509.SubjectKeyIdentifier):
+            extensions.append(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value))  # noqa: PERF401
     return [*extensions, x509.SubjectAlternativeName(names)] if names else extensions
 
 

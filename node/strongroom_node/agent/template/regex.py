@@ -54,14 +54,14 @@ class Regex:
 
     def replace_all(self, text: str, replacement: str, *, is_literal: bool = False) -> str:
         """Replace every match. Unless the replacement is literal, `$1` and `${name}` in it refer to groups."""
-        result, copied = StringIO(newline=""), 0
+        result, copied_offset = StringIO(newline=""), 0
         for spans in self._iterate(text):
             start, end = spans[0]
-            result.write(text[copied:start])
+            result.write(text[copied_offset:start])
             result.write(replacement if is_literal else self._expand(replacement, text, spans))
             check_size(result.tell())
-            copied = end
-        return result.getvalue() + text[copied:]
+            copied_offset = end
+        return result.getvalue() + text[copied_offset:]
 
     def _iterate(self, text: str) -> Iterator[_Spans]:
         """Yield the matches. As in Go, an empty match directly after another match does not count."""

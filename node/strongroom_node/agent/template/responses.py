@@ -126,20 +126,20 @@ class PEMBundle:
         """Whether the certificate was issued with a key that no file holds."""
         return bool(self.key_digest) and not self.private_key
 
-    def build_struct(self, accessed: set[str]) -> Struct:
-        """Return the value of `pkiCert`, which adds the name of each field that is read to `accessed`."""
+    def build_struct(self, accessed_fields: set[str]) -> Struct:
+        """Return the value of `pkiCert`, which adds the name of each field that is read to `accessed_fields`."""
         chain = _build_strings(list(self.ca_chain))
         fields = {"Cert": self.certificate, "Key": self.private_key, "CA": self.ca, "CAChain": chain}
-        return _PEMStruct("dependency.PemEncoded", _TrackedFields(fields, accessed))
+        return _PEMStruct("dependency.PemEncoded", _TrackedFields(fields, accessed_fields))
 
 
 class _TrackedFields(Mapping[str, Any]):
-    def __init__(self, fields: Mapping[str, Any], accessed: set[str]) -> None:
+    def __init__(self, fields: Mapping[str, Any], accessed_fields: set[str]) -> None:
         self._fields = fields
-        self._accessed = accessed
+        self._accessed_fields = accessed_fields
 
     def __getitem__(self, name: str) -> Any:
-        self._accessed.add(name)
+        self._accessed_fields.add(name)
         return self._fields[name]
 
     def __iter__(self) -> Iterator[str]:

@@ -59,14 +59,14 @@ def _list_devices(context: Context) -> int:
     rows = []
     for path, device in devices.items():
         options = device.get("options")
-        shown = sorted(options.items()) if isinstance(options, dict) else []
+        sorted_options = sorted(options.items()) if isinstance(options, dict) else []
         rows.append(
             [
                 path,
                 format_go_value(device.get("type") or ""),
                 format_go_value(device.get("description") or ""),
                 "local" if device.get("local") else "replicated",
-                " ".join(f"{key}={format_go_value(value)}" for key, value in shown),
+                " ".join(f"{key}={format_go_value(value)}" for key, value in sorted_options),
             ],
         )
     context.streams.print_table(("Path", "Type", "Description", "Replication", "Options"), rows)

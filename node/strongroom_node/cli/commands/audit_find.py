@@ -72,10 +72,10 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
                 and _have_all_nodes_searched_to(sorted(entries)[-limit][0], data["nodes"])
             ):
                 break
-    newest = [entries[key] for key in sorted(entries, reverse=True)]
-    is_truncated = bool(cursor) or 0 < limit < len(newest)
+    sorted_entries = [entries[key] for key in sorted(entries, reverse=True)]
+    is_truncated = bool(cursor) or 0 < limit < len(sorted_entries)
     return {
-        "entries": newest[: limit or None],
+        "entries": sorted_entries[: limit or None],
         "nodes": list(nodes.values()),
         "truncated": is_truncated,
         "hidden": hidden_count,

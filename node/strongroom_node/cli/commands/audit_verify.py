@@ -32,20 +32,20 @@ class _Lines:
         self._progress = progress
         self._stdin = context.streams.stdin
         self._paths = context.arguments
-        self._begins: list[tuple[int, str]] = []
+        self._file_starts: list[tuple[int, str]] = []
 
     def __iter__(self) -> Iterator[bytes]:
         count = 0
         for number, path in enumerate(self._paths, 1):
             self._progress.start_step(number, len(self._paths))
-            self._begins.append((count, path))
+            self._file_starts.append((count, path))
             try:
                 with nullcontext(self._stdin) if path == "-" else open(path, "rb") as file:  # noqa: PTH123
-                    done, size = 0, 0 if path == "-" else os.fstat(file.fileno()).st_size
+                    read_bytes, size = 0, 0 if path == "-" else os.fstat(file.fileno()).st_size
                     for line in file:
                         count += 1
-                        done += len(line)
-                        self._progress.show_bytes("Verifying", done, size)
+                        read_bytes += len(line)
+                        self._progress.show_bytes("Verifying", read_bytes, size)
                         yield line if line.endswith(b"\n") else _wait_for_line_end(line, file)
             except OSError as error:
                 raise CommandFailed(f"{_ERROR_PREFIX}: {path}: {error.strerror}") from error
@@ -54,14 +54,14 @@ class _Lines:
         """Return the `FILE:LINE: ` prefix for a 1-based line number across all files, or an empty string for 0."""
         if not line:
             return ""
-        before, path = next(begin for begin in reversed(self._begins) if begin[0] < line)
+        before, path = next(file_start for file_start in reversed(self._file_starts) if file_start[0] < line)
         return f"{path}:{line - before}: "
 
 
 def _verify_log(context: Context) -> int:
     links: dict[str, dict[str, Any]] = {}
 
-    def known_of(chain: str) -> dict[int, str]:
+    def get_links(chain: str) -> dict[int, str]:
         reply = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
         server_links = reply.data().get("links") or []
         links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
@@ -70,7 +70,7 @@ def _verify_log(context: Context) -> int:
     prefix = context.flags.get_string("prefix").encode()
     with ProgressLine(context.streams.stderr) as progress:
         lines = _Lines(context, progress)
-        report = verify_lines(lines, known_of, prefix, is_archive=context.flags.get_bool("archive"))
+        report = verify_lines(lines, get_links, prefix, is_archive=context.flags.get_bool("archive"))
     faults = [lines.format_location(fault.line) + fault.what for fault in report.faults]
     rows = [
         {
@@ -87,8 +87,8 @@ def _verify_log(context: Context) -> int:
         print_value(context, {"chains": rows, "faults": faults, "records": report.records})
         return SERVER_ERROR if faults else OK
     if rows:
-        shown = [[str(value) for value in row.values()] for row in rows]
-        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), shown))
+        cells = [[str(value) for value in row.values()] for row in rows]
+        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
     for text in [*faults, *_report_other_chains(context, links)]:
         context.streams.print_stderr(text)
     if not faults:
@@ -98,10 +98,10 @@ def _verify_log(context: Context) -> int:
 
 def _report_other_chains(context: Context, links: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
-    here = {(link["node"], link["device"]) for link in links.values()}
+    sources = {(link["node"], link["device"]) for link in links.values()}
     reply = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
     for chain, link in (reply.data().get("key_info") or {}).items():
-        if chain not in links and (link["node"], link["device"]) in here:
+        if chain not in links and (link["node"], link["device"]) in sources:
             yield f"Not in these files: chain {chain} of the same device, up to record {link['number']}, {link['time']}"
 
 

@@ -15,14 +15,14 @@ class LoginFailed(Exception):
 class LoginCredentials(NamedTuple):
     """The mount path and the values from the command line.
 
-    `ask` prompts the user and is None in non-interactive mode; `note` prints a message.
+    `prompt` prompts the user and is None in non-interactive mode; `print_note` prints a message.
     """
 
     path: str
     values: dict[str, str]
     environment: Mapping[str, str]
-    ask: SendLoginRequest | None
-    note: Callable[[str], None]
+    prompt: SendLoginRequest | None
+    print_note: Callable[[str], None]
 
     def __repr__(self) -> str:
         """Omit the values, which are secret."""
@@ -40,9 +40,9 @@ class LoginCredentials(NamedTuple):
         value = self.values.get(name, "")
         if value:
             return value
-        if self.ask is None:
+        if self.prompt is None:
             raise LoginFailed(f"'{name}' not supplied and refusing to pull from stdin")
         try:
-            return self.ask(prompt)
+            return self.prompt(prompt)
         except NotTerminal as error:
             raise LoginFailed(f"{error}\nTo read the {name} from standard input: {name}=-") from error

@@ -43,8 +43,8 @@ def _run_debug(context: Context) -> int:
     unknown = sorted(set(targets) - set(TARGETS))
     if unknown:
         raise UsageFailed(f"Invalid targets: {', '.join(unknown)}. Valid targets are: {', '.join(TARGETS)}")
-    stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
-    directory = Path(flags.get_string("output") or f"vault-debug-{stamp}")
+    timestamp = datetime.now(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
+    directory = Path(flags.get_string("output") or f"vault-debug-{timestamp}")
     is_packed = flags.get_bool("compress")
     packed = directory if directory.name.endswith(".tar.gz") else directory.with_name(directory.name + ".tar.gz")
     directory = directory.with_name(directory.name.removesuffix(".tar.gz"))
@@ -59,10 +59,12 @@ def _run_debug(context: Context) -> int:
         name: flags.get_int("metrics-interval" if name == "metrics" else "interval") / SECOND for name in POLLED_PATHS
     }
     client = context.create_client()
-    refused: dict[str, str] = {}  # the error for each target that yielded no data
+    target_errors: dict[str, str] = {}  # the error for each target that yielded no data
     if "log" in targets:
-        _start_thread(_follow_log, client, directory / "vault.log", flags.get_string("log-format"), refused)
-    profiling = _start_thread(_save_profiles, client, directory, duration, refused) if "pprof" in targets else None
+        _start_thread(_follow_log, client, directory / "vault.log", flags.get_string("log-format"), target_errors)
+    profiling = (
+        _start_thread(_save_profiles, client, directory, duration, target_errors) if "pprof" in targets else None
+    )
     records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
     try:
         with ProgressLine(context.streams.stderr) as progress:
@@ -72,22 +74,22 @@ def _run_debug(context: Context) -> int:
     for name, samples in records.items():
         (directory / f"{name.replace('-', '_')}.json").write_text(json.dumps(samples, indent=2), encoding="utf-8")
         if samples and all("answer" not in sample for sample in samples):
-            refused[name] = _join_errors(samples[-1]["errors"])
+            target_errors[name] = _join_errors(samples[-1]["errors"])
     if profiling is not None:
         profiling.join()
     if is_packed:
         _pack_bundle(directory, packed)
-    _warn_missing_targets(context, {name: refused[name] for name in targets if name in refused})
+    _warn_missing_targets(context, {name: target_errors[name] for name in targets if name in target_errors})
     context.streams.print_line(f"Success! Bundle written to: {packed if is_packed else directory}")
     return OK
 
 
-def _warn_missing_targets(context: Context, refused: dict[str, str]) -> None:
+def _warn_missing_targets(context: Context, target_errors: dict[str, str]) -> None:
     """Warn about the targets missing from the bundle, grouped by error."""
-    if refused:
+    if target_errors:
         context.streams.print_stderr("WARNING! The bundle is incomplete because these requests failed:\n")
-    for reason in dict.fromkeys(refused.values()):
-        names = ", ".join(name for name, values in refused.items() if values == reason)
+    for reason in dict.fromkeys(target_errors.values()):
+        names = ", ".join(name for name, values in target_errors.items() if values == reason)
         context.streams.print_stderr(wrap_text(f"* {names}: {reason}", 2))
 
 
@@ -134,14 +136,14 @@ def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str,
         return {"timestamp": now, "errors": [str(error)]}
 
 
-def _start_thread(work: Callable[..., None], *arguments: object) -> Thread:
+def _start_thread(function: Callable[..., None], *arguments: object) -> Thread:
     """Start a blocking call in a daemon thread. The log stream is endless, so its thread stops with the process."""
-    thread = Thread(target=work, args=arguments, daemon=True)
+    thread = Thread(target=function, args=arguments, daemon=True)
     thread.start()
     return thread
 
 
-def _follow_log(client: SyncClient, file: Path, style: str, refused: dict[str, str]) -> None:
+def _follow_log(client: SyncClient, file: Path, style: str, target_errors: dict[str, str]) -> None:
     query = {"log_level": "debug", "log_format": style}
     with file.open("wb", buffering=0) as log:
         try:
@@ -151,10 +153,10 @@ def _follow_log(client: SyncClient, file: Path, style: str, refused: dict[str, s
         except (ClientError, OSError) as error:
             log.write(f"{error}\n".encode())
             if isinstance(error, APIError):
-                refused["log"] = _join_errors(error.errors)
+                target_errors["log"] = _join_errors(error.errors)
 
 
-def _save_profiles(client: SyncClient, directory: Path, duration_seconds: float, refused: dict[str, str]) -> None:
+def _save_profiles(client: SyncClient, directory: Path, duration_seconds: float, target_errors: dict[str, str]) -> None:
     """Save the server's goroutine, heap and CPU profiles."""
     seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
     for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(seconds)})):
@@ -162,7 +164,7 @@ def _save_profiles(client: SyncClient, directory: Path, duration_seconds: float,
             content = client.call("GET", f"sys/pprof/{name}", query=query).body
         except ClientError as error:
             content = f"{error}\n".encode()
-            refused["pprof"] = _join_errors(error.errors if isinstance(error, APIError) else [str(error)])
+            target_errors["pprof"] = _join_errors(error.errors if isinstance(error, APIError) else [str(error)])
         (directory / f"{name}.prof").write_bytes(content)
 
 

@@ -25,27 +25,27 @@ def _run_diagnose(context: Context) -> int:
         diagnosis = import_module("strongroom_node.server.diagnosis")
     except ImportError as error:
         raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", INTERNAL) from error
-    left_out = context.flags.get_list("skip")
-    for name in left_out:
+    skipped = context.flags.get_list("skip")
+    for name in skipped:
         if name not in diagnosis.CHECKS:
             context.streams.print_stderr(
                 f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
             )
     with show_long_wait(context.streams.stderr, "Running the checks"):
-        findings: list[Any] = diagnosis.diagnose(paths, os.environ, left_out)
+        findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped)
     if context.format != "table":
-        print_value(context, [{name: getattr(each, name) for name in each.__slots__} for each in findings])
+        print_value(context, [{name: getattr(finding, name) for name in finding.__slots__} for finding in findings])
     else:
         _print_findings(context, findings)
-    worst = {each.status for each in findings}
-    return FAILURES if "failure" in worst else WARNINGS if "warning" in worst else OK
+    statuses = {finding.status for finding in findings}
+    return FAILURES if "failure" in statuses else WARNINGS if "warning" in statuses else OK
 
 
 def _print_findings(context: Context, findings: list[Any]) -> None:
-    for each in findings:
-        context.streams.print_line(f"[ {each.status} ] {each.about}: {each.text}")
-        if each.repair:
-            context.streams.print_line(f"              {each.repair}")
+    for finding in findings:
+        context.streams.print_line(f"[ {finding.status} ] {finding.about}: {finding.text}")
+        if finding.repair:
+            context.streams.print_line(f"              {finding.repair}")
 
 
 DIAGNOSE: Final = Command(

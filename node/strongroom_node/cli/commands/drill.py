@@ -73,7 +73,7 @@ def _run_drill(context: Context) -> int:
         return OK
     try:
         client = context.create_client().with_settings(wrap_ttl="")
-        if client.is_dry:
+        if client.is_dry_run:
             context.call("", "POST", PATH, request)
         return _plan_and_run(context, client, request)
     except CommandFailed as error:
@@ -110,7 +110,7 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
         "node": status["active_node"],
         "node_address": status["api_addresses"].get(status["active_node"], ""),
         "mount": status["mount"],
-        "addresses": [each.settings.address for each in clients],
+        "addresses": [load_client.settings.address for load_client in clients],
         "max_gap_seconds": context.flags.get_int("max-gap") / SECOND,
     }
     is_table = context.format == "table"
@@ -151,8 +151,8 @@ def _choose_clients(context: Context, client: SyncClient, request: Body, status:
     client = client.with_settings(timeout_seconds=TIMEOUT_SECONDS, retries_max=0)
     if addresses := context.flags.get_list("via"):
         clients = [client.with_settings(address=address) for address in addresses]
-        for each in clients:
-            each.call("GET", PATH)
+        for load_client in clients:
+            load_client.call("GET", PATH)
         return clients
     nodes = status["active_node"], status["api_addresses"]
     if request["kind"] != "silence" or not is_active_node(client, *nodes):
@@ -183,7 +183,9 @@ def _measure_failover(context: Context, clients: Sequence[SyncClient], drill: Bo
         with load.run():
             drill = _wait_for_outcome(clients, drill, load, progress)
         progress.start_step(2, 2)
-        verification = load.verify(lambda done, total: progress.show_count("Verifying", done, "writes", total))
+        verification = load.verify(
+            lambda verified_count, total: progress.show_count("Verifying", verified_count, "writes", total)
+        )
     return build_report(drill, load, verification, max_gap_seconds)
 
 
@@ -221,12 +223,10 @@ def _remove_drill_mount(context: Context, client: SyncClient, drill: Body) -> No
         client.call("DELETE", PATH)
     except ClientError as error:
         if isinstance(error, APIError) and error.status == 404:  # a node of an older release has taken over
-            advice = f'Remove it with "{context.program} secrets disable {drill["mount"]}".'
+            hint = f'Remove it with "{context.program} secrets disable {drill["mount"]}".'
         else:
-            advice = f"The cluster removes it at {drill['expire_time']}."
-        context.streams.print_stderr(
-            f"WARNING! The temporary mount {drill['mount']} could not be removed yet. {advice}"
-        )
+            hint = f"The cluster removes it at {drill['expire_time']}."
+        context.streams.print_stderr(f"WARNING! The temporary mount {drill['mount']} could not be removed yet. {hint}")
 
 
 DRILL: Final = Command(

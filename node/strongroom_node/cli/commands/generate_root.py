@@ -128,9 +128,9 @@ def _start_attempt(context: Context) -> int:
 def _submit_share(context: Context) -> int:
     status = _read_attempt(context)
     if not status.get("started"):
-        advice = wrap_text(NOT_STARTED.format(program=context.program).strip(), 0)
+        hint = wrap_text(NOT_STARTED.format(program=context.program).strip(), 0)
         length = status.get("otp_length") or OTP_LENGTH_DEFAULT
-        raise UsageFailed(f"{advice}\n{wrap_text(OTP_LENGTH.format(length=length), 0)}")
+        raise UsageFailed(f"{hint}\n{wrap_text(OTP_LENGTH.format(length=length), 0)}")
     nonce, key = context.flags.get_string("nonce"), read_share(context, format_go_value(status.get("nonce", "")))
     if not context.arguments:
         nonce = format_go_value(status.get("nonce", ""))

@@ -47,7 +47,7 @@ def _run_init(context: Context) -> int:
     body = build_init_body(context, is_auto=is_auto)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()
     shares = _build_result(response, body, is_auto=is_auto)
-    code = print_unrecoverable_output(context, lambda shown: _print_keys(shown, shares))
+    code = print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, shares))
     print_warnings(context, _coerce_strings(response.get("warnings")))
     if not shares["root_token"]:
         raise CommandFailed(wrap_text(NO_ROOT_TOKEN.format(program=context.program), 0))

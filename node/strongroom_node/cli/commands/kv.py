@@ -161,17 +161,17 @@ def _patch_secret(context: Context) -> int:
         raise CommandFailed(f"Unsupported method provided to -method flag: {method}")
     if method == "rw":
         return _patch_by_read_modify_write(context, kv, data)
-    return _send_merge_patch(context, kv, data, is_only=method == "patch")
+    return _send_merge_patch(context, kv, data, is_patch_only=method == "patch")
 
 
-def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_only: bool) -> int:
-    """Send an HTTP PATCH. On a 403 or 405, fall back to read-modify-write unless `is_only` is set."""
+def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_patch_only: bool) -> int:
+    """Send an HTTP PATCH. On a 403 or 405, fall back to read-modify-write unless `is_patch_only` is set."""
     path = kv.build_v2_path("data")
     options = {"cas": context.flags.get_int("cas")} if context.flags.get_int("cas") > 0 else {}
     try:
         reply = context.call(f"Error writing data to {path}", "PATCH", path, {"data": data, "options": options})
     except CommandFailed as error:
-        if not is_only and error.status in {403, 405}:
+        if not is_patch_only and error.status in {403, 405}:
             return _patch_by_read_modify_write(context, kv, data)
         if error.is_not_found:
             return report_no_value(context, path)

@@ -17,10 +17,10 @@ from strongroom_node.cli.progress import ProgressLine
 def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     source, target = (prepend_mount(context, path) for path in context.arguments)
     body = {"from": source, "to": target, "copy": is_copy, "batched": context.flags.get_bool("batched")}
-    verb, doing, done = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
+    verb, phase, past_tense = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
     with ProgressLine(context.streams.stderr) as progress:
         progress.show_wait("Checking")
-        plan = context.call(f"Error {doing.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}).data()
+        plan = context.call(f"Error {phase.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}).data()
     is_table, is_confirmed = context.format == "table", context.flags.get_bool("yes")
     if is_table:
         context.streams.print_line(escape_controls(f"Plan: {verb} {_describe_transfer(plan)}."))
@@ -28,33 +28,33 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
             context.streams.print_line(f"Copied earlier: {format_count(plan['already_copied'], 'secret')}.")
         for line in _describe_policies(plan["policies"]):
             context.streams.print_line(escape_controls(line))
-    result = {**plan, **_run_batches(context, doing, body, plan["secrets"])} if is_confirmed else plan
+    result = {**plan, **_run_batches(context, phase, body, plan["secrets"])} if is_confirmed else plan
     if not is_table:
         print_value(
             context, {name: value for name, value in result.items() if name != "next"} | {"applied": is_confirmed}
         )
     elif is_confirmed:
-        context.streams.print_line(escape_controls(f"Success! {done} {_describe_transfer(result)}."))
+        context.streams.print_line(escape_controls(f"Success! {past_tense} {_describe_transfer(result)}."))
     elif plan["secrets"]:
         context.streams.print_line("To do it, repeat the command with -yes.")
     return PENDING if plan["secrets"] and not is_confirmed else OK
 
 
-def _run_batches(context: Context, doing: str, body: dict[str, Any], total: int) -> dict[str, int]:
+def _run_batches(context: Context, phase: str, body: dict[str, Any], total: int) -> dict[str, int]:
     """Follow the cursors to the end, and return the numbers of secrets and versions. An atomic move has one batch."""
     counts, cursor = {"secrets": 0, "versions": 0}, ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            progress.show_count(doing, counts["secrets"], "secrets", total)
+            progress.show_count(phase, counts["secrets"], "secrets", total)
             try:
                 data = context.call(
-                    f"Error {doing.lower()} secrets", "PUT", "sys/move", {**body, "after": cursor}
+                    f"Error {phase.lower()} secrets", "PUT", "sys/move", {**body, "after": cursor}
                 ).data()
             except CommandFailed as error:
                 if not cursor:
                     raise
-                advice = f"{counts['secrets']:,} of {total:,} secrets are done. Repeat the command to continue."
-                raise CommandFailed(f"{error}\n\n{advice}") from error
+                hint = f"{counts['secrets']:,} of {total:,} secrets are done. Repeat the command to continue."
+                raise CommandFailed(f"{error}\n\n{hint}") from error
             counts, cursor = {name: count + data[name] for name, count in counts.items()}, data["next"]
             if not cursor:
                 return counts

@@ -78,7 +78,7 @@ def _send_request(
     client = context.create_client()
     if (namespace := client.settings.namespace.strip("/")) not in {"", "root"}:  # only root accepts a snapshot
         query["path"] = f"{namespace}/{fields['path'].removeprefix('/')}"
-        client = SyncClient(client.settings._replace(namespace=""), client.token, is_dry=client.is_dry)
+        client = SyncClient(client.settings._replace(namespace=""), client.token, is_dry_run=client.is_dry_run)
     try:
         with open(path, "rb") as file:  # noqa: PTH123
             upload: Any = file if progress is None else track_upload(file, progress, "The server is reading")

@@ -75,10 +75,10 @@ def _roll_back_secret(context: Context) -> int:
         return report_no_value(context, path)
     target = read_version_for_update(context, path, version)
     body = (target.data if target else None) or {}
-    data, about = body.get("data"), body.get("metadata")
-    if isinstance(about, dict) and about.get("destroyed"):
+    data, version_metadata = body.get("data"), body.get("metadata")
+    if isinstance(version_metadata, dict) and version_metadata.get("destroyed"):
         raise CommandFailed("Cannot roll back to a version that has been destroyed")
-    if isinstance(about, dict) and about.get("deletion_time"):
+    if isinstance(version_metadata, dict) and version_metadata.get("deletion_time"):
         raise CommandFailed("Cannot roll back to a version that has been deleted")
     if not isinstance(data, dict):
         return report_missing_version(context, kv, version)

@@ -46,8 +46,8 @@ def _revoke_lease(context: Context) -> int:
         context.call(f"Error force revoking leases with prefix {lease}", "PUT", f"sys/leases/revoke-force/{lease}")
         context.streams.print_line(f"Success! Force revoked any leases with prefix: {lease}")
         return OK
-    kind, doing = ("revoke-prefix", "leases with prefix ") if is_prefix else ("revoke", "lease ")
-    context.call(f"Error revoking {doing}{lease}", "PUT", f"sys/leases/{kind}/{lease}", {"sync": is_sync})
+    kind, description = ("revoke-prefix", "leases with prefix ") if is_prefix else ("revoke", "lease ")
+    context.call(f"Error revoking {description}{lease}", "PUT", f"sys/leases/{kind}/{lease}", {"sync": is_sync})
     if not is_sync:
         context.streams.print_line("All revocation operations queued successfully!")
     elif is_prefix:

@@ -53,7 +53,7 @@ def _run_login(context: Context) -> int:
         if secret is not None and secret.wrap_info is not None and is_stored:
             secret = _unwrap_login(client, secret)
         if secret is not None:
-            secret = login_mfa.complete_mfa(context, client, secret, credentials.ask)
+            secret = login_mfa.complete_mfa(context, client, secret, credentials.prompt)
     except DryRun:
         raise
     except (LoginFailed, ClientError) as error:
@@ -86,12 +86,12 @@ def _parse_credentials(context: Context, method: str) -> LoginCredentials:
         text = str(error).replace("Failed to parse K=V data", "Error parsing configuration", 1)
         raise UsageFailed(text) from error
     path = context.flags.get_string("path").strip("/") or values.pop("mount", "").strip("/") or method
-    is_silent = context.flags.get_bool("non-interactive")
+    is_non_interactive = context.flags.get_bool("non-interactive")
     return LoginCredentials(
         path,
         values,
         context.environment,
-        None if is_silent else context.streams.prompt_hidden,
+        None if is_non_interactive else context.streams.prompt_hidden,
         context.streams.print_stderr,
     )
 
@@ -110,8 +110,8 @@ def _store_token(context: Context, secret: ResponseEnvelope) -> bool:
     try:
         context.load_token_helper().store(token)
     except ClientError as error:
-        shown = "" if context.flags.get_bool("no-print") else TOKEN_DISPLAYED
-        context.streams.print_stderr(f"Error storing token: {error}\n\n{wrap_text(NOT_PERSISTED + shown, 0)}\n")
+        token_notice = "" if context.flags.get_bool("no-print") else TOKEN_DISPLAYED
+        context.streams.print_stderr(f"Error storing token: {error}\n\n{wrap_text(NOT_PERSISTED + token_notice, 0)}\n")
         return False
     if variable(context.environment, "TOKEN"):
         context.streams.print_stderr(wrap_text(TOKEN_IS_SET, 0) + "\n")

@@ -62,9 +62,11 @@ def _log_in_with_password(client: SyncClient, credentials: LoginCredentials) -> 
 
 
 def _log_in_with_ldap(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    named = credentials.values.get("username") or credentials.environment.get("LOGNAME") or ""
-    named = named or credentials.environment.get("USER", "")
-    return _log_in_with_password(client, credentials._replace(values={**credentials.values, "username": named}))
+    default_username = credentials.values.get("username") or credentials.environment.get("LOGNAME") or ""
+    default_username = default_username or credentials.environment.get("USER", "")
+    return _log_in_with_password(
+        client, credentials._replace(values={**credentials.values, "username": default_username})
+    )
 
 
 def _log_in_with_github(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:

@@ -45,9 +45,9 @@ def _prompt_for_passcodes(
         if not method.get("uses_passcode"):
             context.streams.print_stderr(_PUSH_SENT)
             continue
-        shown = f'Passcode of "{method.get("name") or method.get("id")}" ({method.get("type")}, will be hidden): '
+        prompt = f'Passcode of "{method.get("name") or method.get("id")}" ({method.get("type")}, will be hidden): '
         try:
-            passcode = "" if send_login is None else send_login(shown).strip()
+            passcode = "" if send_login is None else send_login(prompt).strip()
         except NotTerminal:
             passcode = ""
         if not passcode:
@@ -64,7 +64,9 @@ def requires_mfa(secret: ResponseEnvelope) -> bool:
 def _select_sole_methods(requirement: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the only method of each constraint, or an empty list if any constraint offers a choice."""
     constraints = requirement.get("mfa_constraints")
-    choices = [one.get("any") or [] for one in constraints.values()] if isinstance(constraints, dict) else []
+    choices = (
+        [constraint.get("any") or [] for constraint in constraints.values()] if isinstance(constraints, dict) else []
+    )
     if not all(len(methods) == 1 for methods in choices):
         return []
     return list({methods[0].get("id"): methods[0] for methods in choices}.values())

@@ -23,7 +23,7 @@ FORM_BYTES_MAX: Final = 1 << 20
 CALLBACK: Final = "/oidc/callback"
 
 _FALSE: Final = frozenset({"", "0", "f", "false"})
-_INVITATION: Final = (
+_LOGIN_PROMPT: Final = (
     "Complete the login via your OIDC provider. {how}\n\n    {url}\n\n\nWaiting for the login to complete..."
 )
 _PAGE: Final = "<!doctype html><meta charset=utf-8><title>Login</title><p>{text}</p>\n"
@@ -39,13 +39,13 @@ class _Listener(ThreadingMixIn, TCPServer):
     def __init__(self, address: tuple[str, int]) -> None:
         super().__init__(address, _Handler)
         self.state = ""
-        self.answers: Queue[dict[str, str]] = Queue(1)
+        self.callbacks: Queue[dict[str, str]] = Queue(1)
 
     def wait(self) -> dict[str, str]:
         """Wait for the provider's callback and return its parameters. Raises LoginFailed on timeout."""
         threading.Thread(target=self.serve_forever, kwargs={"poll_interval": 0.1}, daemon=True).start()
         try:
-            return self.answers.get(timeout=CALLBACK_TIMEOUT_SECONDS)
+            return self.callbacks.get(timeout=CALLBACK_TIMEOUT_SECONDS)
         except Empty:
             raise LoginFailed("the login timed out after ten minutes") from None
         finally:
@@ -68,21 +68,25 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _handle_callback(self, text: str) -> None:
         parameters = {name: values[0] for name, values in parse_qs(text).items()}
-        received, expected = parameters.get("state", ""), self.server.state
-        is_ours = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(received.encode(), expected.encode())
-        page = _PAGE.format(
-            text="Return to your terminal to finish the login." if is_ours else "No login is waiting for this callback."
+        received_state, expected = parameters.get("state", ""), self.server.state
+        is_expected = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(
+            received_state.encode(), expected.encode()
         )
-        self.send_response(200 if is_ours else 400)
+        page = _PAGE.format(
+            text="Return to your terminal to finish the login."
+            if is_expected
+            else "No login is waiting for this callback."
+        )
+        self.send_response(200 if is_expected else 400)
         self.send_header("Content-Type", "text/html; charset=utf-8")
         self.send_header("Content-Length", str(len(page)))
         self.send_header("Referrer-Policy", "no-referrer")
         self.send_header("Cache-Control", "no-store")
         self.end_headers()
         self.wfile.write(page.encode())
-        if is_ours:
+        if is_expected:
             with suppress(Full):  # the browser reloaded the page
-                self.server.answers.put_nowait({**parameters, "method": self.command})
+                self.server.callbacks.put_nowait({**parameters, "method": self.command})
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  -- the base class's name
         """Suppress request logging, because the URL contains the authorization code."""
@@ -98,15 +102,17 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
     path, nonce = f"auth/{credentials.path}/oidc", secrets.token_urlsafe(20)
     with listener:
         origin = f"{values.get('callbackmethod') or 'http'}://{values.get('callbackhost') or 'localhost'}"
-        back = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK}"
-        body = {"role": values.get("role", ""), "redirect_uri": back, "client_nonce": nonce}
+        redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK}"
+        body = {"role": values.get("role", ""), "redirect_uri": redirect_uri, "client_nonce": nonce}
         url = str(client.call("PUT", f"{path}/auth_url", body, is_wrapped=False).data().get("auth_url") or "")
         if not url.startswith(("https://", "http://")):
-            raise LoginFailed(f"the role allows no login that comes back to {back}; the server's log has the reason")
+            raise LoginFailed(
+                f"the role allows no login that comes back to {redirect_uri}; the server's log has the reason"
+            )
         listener.state = parse_qs(urlsplit(url).query).get("state", [""])[0]
-        is_shown = values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
-        how = "Launching browser to:" if is_shown else "Open this address in a browser:"
-        credentials.note(_INVITATION.format(how=how, url=url))
+        is_opened = values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
+        instruction = "Launching browser to:" if is_opened else "Open this address in a browser:"
+        credentials.print_note(_LOGIN_PROMPT.format(how=instruction, url=url))
         parameters = listener.wait()
     return _complete_login(client, f"{path}/callback", parameters, nonce)
 
@@ -125,6 +131,6 @@ def _open_browser(url: str, credentials: LoginCredentials) -> bool:
     program = shutil.which("open" if sys.platform == "darwin" else "xdg-open", path=credentials.environment.get("PATH"))
     if program is None:
         return False
-    silence = [(os.POSIX_SPAWN_OPEN, descriptor, os.devnull, os.O_RDWR, 0) for descriptor in (0, 1, 2)]
-    os.posix_spawn(program, [program, url], os.environ, file_actions=silence)  # it may outlive this program
+    file_actions = [(os.POSIX_SPAWN_OPEN, descriptor, os.devnull, os.O_RDWR, 0) for descriptor in (0, 1, 2)]
+    os.posix_spawn(program, [program, url], os.environ, file_actions=file_actions)  # it may outlive this program
     return True

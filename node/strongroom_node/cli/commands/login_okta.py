@@ -58,5 +58,5 @@ def _show_challenge(client: SyncClient, credentials: LoginCredentials, nonce: st
     while not is_done.wait(POLL_INTERVAL_SECONDS):
         with suppress(ClientError, KeyError):
             number = client.call("GET", f"auth/{credentials.path}/verify/{nonce}").data()["correct_answer"]
-            credentials.note(f"In Okta Verify, tap the number {number}")
+            credentials.print_note(f"In Okta Verify, tap the number {number}")
             return

@@ -38,12 +38,14 @@ def _run(context: Context) -> int:
         context.streams.print_table(TERMINAL_COLUMNS, [_format_terminal_row(node) for node in members])
         return OK
     has_zones = any(node.get("redundancy_zone") for node in members)
-    shown = {title: key for title, key in COLUMNS.items() if has_zones or key != "redundancy_zone"}
-    rows = [["" if node.get(key) is None else format_go_value(node[key]) for key in shown.values()] for node in members]
+    columns = {title: key for title, key in COLUMNS.items() if has_zones or key != "redundancy_zone"}
+    rows = [
+        ["" if node.get(key) is None else format_go_value(node[key]) for key in columns.values()] for node in members
+    ]
     if any("disk_status" in node for node in members):  # Vault and earlier releases report neither
-        shown |= {"Disk": "", "Lag": ""}
+        columns |= {"Disk": "", "Lag": ""}
         rows = [[*row, _format_disk(node), _format_lag(node)] for row, node in zip(rows, members, strict=True)]
-    context.streams.print_table(list(shown), rows)
+    context.streams.print_table(list(columns), rows)
     return OK
 
 

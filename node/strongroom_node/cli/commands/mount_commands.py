@@ -56,8 +56,8 @@ class MountKind(NamedTuple):
         print_response_warnings(
             context, context.call(self.enabling_failed.format(kind), "POST", f"{self.api}/{path}", body)
         )
-        thing = f"{kind} plugin" if kind == "plugin" else f"{kind} {self.noun}"
-        context.streams.print_line(f"Success! Enabled {self.enabled.format(thing)} at: {path}")
+        subject = f"{kind} plugin" if kind == "plugin" else f"{kind} {self.noun}"
+        context.streams.print_line(f"Success! Enabled {self.enabled.format(subject)} at: {path}")
         return OK
 
     def disable(self, context: Context) -> int:
@@ -101,15 +101,15 @@ def build_mount_commands(kind: MountKind, enable: str, disable: str, tune: str, 
     """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind. The strings are help texts."""
     shared = declare_tune_flags(kind.noun.split()[-1])
 
-    def on_mount(usage: str, text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
+    def build_command(usage: str, text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
         return Command(f"[options] {usage}", text, run, flags, arguments_min=1, arguments_max=1)
 
     return (
-        on_mount(
+        build_command(
             "TYPE", enable, kind.enable, *shared, *declare_enable_flags(kind.noun.split()[-1]), *kind.enable_flags
         ),
-        on_mount("PATH", disable, kind.disable),
+        build_command("PATH", disable, kind.disable),
         Command("[options]", f"Lists the mounted {kind.noun}s.", kind.list, flags=(FORMAT, DETAILED)),
-        on_mount("PATH", tune, kind.tune, *shared, *kind.tune_flags),
+        build_command("PATH", tune, kind.tune, *shared, *kind.tune_flags),
         Command("[options] SOURCE DESTINATION", move, kind.move, arguments_min=2, arguments_max=2),
     )

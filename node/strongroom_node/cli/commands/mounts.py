@@ -143,9 +143,9 @@ def _collect_lockout_flags(context: Context) -> Body:
     return lockout_settings
 
 
-def read_mounts(context: Context, doing: str, path: str) -> dict[str, Body]:
+def read_mounts(context: Context, error_prefix: str, path: str) -> dict[str, Body]:
     """Return every mount that the server lists, sorted by path."""
-    data = context.call(doing, "GET", path).data()
+    data = context.call(error_prefix, "GET", path).data()
     return {name: data[name] for name in sorted(data) if isinstance(data[name], dict) and "type" in data[name]}
 
 
@@ -155,14 +155,14 @@ def print_mounts_json(context: Context, mounts: Mapping[str, Body]) -> int:
 
 
 def _order_mount_keys(mount: Body) -> Body:
-    ordered: Body = {key: mount.get(key, default) for key, default in MOUNT_KEYS.items()}
+    ordered_mount: Body = {key: mount.get(key, default) for key, default in MOUNT_KEYS.items()}
     config = mount.get("config")
     if isinstance(config, dict):
-        shown_config = {key: config[key] for key in CONFIG_KEYS if key in config}
-        ordered["config"] = shown_config | {
-            key: config[key] for key in sorted(config) if config[key] and key not in shown_config
+        ordered_config = {key: config[key] for key in CONFIG_KEYS if key in config}
+        ordered_mount["config"] = ordered_config | {
+            key: config[key] for key in sorted(config) if config[key] and key not in ordered_config
         }
-    return ordered
+    return ordered_mount
 
 
 def format_ttl_cell(config: Any, key: str, kind: str) -> str:
@@ -215,12 +215,12 @@ def move_mount(context: Context, noun: str, prefix: str) -> int:
     import time
 
     source, target = (argument.strip("/") + "/" for argument in context.arguments)
-    doing = f"Error moving {noun} {source} to {target}"
+    error_prefix = f"Error moving {noun} {source} to {target}"
     body = {"from": f"{prefix}{source}", "to": f"{prefix}{target}"}
-    data = context.call(doing, "POST", "sys/remount", body).data()
+    data = context.call(error_prefix, "POST", "sys/remount", body).data()
     migration = str(data.get("migration_id") or "")
-    shown = f"{noun} {source} to {target}, with migration ID {migration}"
-    context.streams.print_line(f"Started moving {shown}")
+    summary = f"{noun} {source} to {target}, with migration ID {migration}"
+    context.streams.print_line(f"Started moving {summary}")
     while migration:
         client = context.create_client()
         try:
@@ -234,9 +234,9 @@ def move_mount(context: Context, noun: str, prefix: str) -> int:
         if state == "success":
             break
         if state == "failure":
-            context.streams.print_stderr(f"Failure! Error encountered moving {shown}")
+            context.streams.print_stderr(f"Failure! Error encountered moving {summary}")
             return SERVER_ERROR
-        context.streams.print_line(f"Waiting for terminal status in migration of {shown}")
+        context.streams.print_line(f"Waiting for terminal status in migration of {summary}")
         time.sleep(MOVE_POLL_SECONDS)
-    context.streams.print_line(f"Success! Finished moving {shown}")
+    context.streams.print_line(f"Success! Finished moving {summary}")
     return OK

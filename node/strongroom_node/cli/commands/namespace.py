@@ -55,9 +55,9 @@ def _create_namespace(context: Context) -> int:
 
 def _patch_namespace(context: Context) -> int:
     context, path = _enter_parent(context)
-    notes: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
-    notes.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
-    reply = context.call("Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": notes})
+    metadata: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
+    metadata.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
+    reply = context.call("Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": metadata})
     return print_secret(context, reply.envelope())
 
 
@@ -69,8 +69,8 @@ def _delete_namespace(context: Context) -> int:
     secret = context.call("Error deleting namespace", "DELETE", url, query=query, not_found_ok=True).envelope()
     if secret is not None and secret.warnings:
         print_warnings(context, secret.warnings)
-    elif secret is not None and secret.data and (remains := _describe_deletion(context, url)):
-        context.streams.print_line(f"Deletion of the namespace {path} has started, and continues{remains}.")
+    elif secret is not None and secret.data and (deletion_status := _describe_deletion(context, url)):
+        context.streams.print_line(f"Deletion of the namespace {path} has started, and continues{deletion_status}.")
     else:
         context.streams.print_line(f"Success! Namespace deleted at: {path}")
     return OK
@@ -104,14 +104,14 @@ def _print_namespaces(context: Context, verb: str) -> int:
 def _print_usage(context: Context) -> int:
     failed = "Error reading usage"
     context = _enter_namespace(context, clean_path("".join(context.arguments)))
-    own = context.call(failed, "GET", "sys/usage/namespace").data()
+    own_usage = context.call(failed, "GET", "sys/usage/namespace").data()
     listing = context.call(failed, "GET", "sys/usage/namespace", query={"list": "true"}, not_found_ok=True)
     children = listing.data().get("key_info") or {}
     if context.format != "table":
-        return print_value(context, {**own, "children": children})
+        return print_value(context, {**own_usage, "children": children})
     rows = [
         [name, *(_format_usage(usage, key) for key in _COUNTS), f"{usage['rate']:,}/s" if usage["rate"] else "none"]
-        for name, usage in (*children.items(), ("(total)", own))
+        for name, usage in (*children.items(), ("(total)", own_usage))
     ]
     context.streams.print_table(("Namespace", *map(str.capitalize, _COUNTS), "Rate Limit"), rows)
     return OK

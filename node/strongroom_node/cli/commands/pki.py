@@ -26,10 +26,10 @@ _CRITERIA: Final = (
 
 def _read_issuer(context: Context, path: str) -> dict[str, Any]:
     """Read an issuer's certificate and chain by its path, such as `pki/issuer/default`."""
-    plain = path.strip("/").removesuffix("/json")
-    if "/issuer/" not in f"/{plain}":
+    issuer_path = path.strip("/").removesuffix("/json")
+    if "/issuer/" not in f"/{issuer_path}":
         raise UsageFailed(f"{path} is no issuer: name one as pki/issuer/default")
-    issuer_response = context.call(f"Error reading {path}", "GET", f"{plain}/json").data()
+    issuer_response = context.call(f"Error reading {path}", "GET", f"{issuer_path}/json").data()
     if not issuer_response.get("certificate"):
         raise CommandFailed(f"There is no certificate at {path}")
     return issuer_response
@@ -40,9 +40,11 @@ def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 
-    above, below = (x509.load_pem_x509_certificate(str(each["certificate"]).encode()) for each in (parent, child))
+    parent_certificate, child_certificate = (
+        x509.load_pem_x509_certificate(str(issuer["certificate"]).encode()) for issuer in (parent, child)
+    )
     try:
-        below.verify_directly_issued_by(above)
+        child_certificate.verify_directly_issued_by(parent_certificate)
         is_signed = True
     except (ValueError, TypeError, InvalidSignature):
         is_signed = False
@@ -50,11 +52,11 @@ def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -
     is_in_chain = str(parent["certificate"]).strip() in chain
     return {
         "signature_match": is_signed,
-        "subject_match": below.issuer == above.subject,
+        "subject_match": child_certificate.issuer == parent_certificate.subject,
         "path_match": is_in_chain,
         "trust_match": is_signed or is_in_chain,
-        "key_id_match": _read_key_id(below, x509.AuthorityKeyIdentifier)
-        == _read_key_id(above, x509.SubjectKeyIdentifier),
+        "key_id_match": _read_key_id(child_certificate, x509.AuthorityKeyIdentifier)
+        == _read_key_id(parent_certificate, x509.SubjectKeyIdentifier),
     }
 
 
@@ -80,15 +82,15 @@ def _verify_sign(context: Context) -> int:
 
 def _list_intermediates(context: Context) -> int:
     parent = _read_issuer(context, context.arguments[0])
-    places = context.arguments[1:] or _list_pki_mounts(context)
+    paths = context.arguments[1:] or _list_pki_mounts(context)
     matches_by_path: dict[str, bool] = {}
-    for issuer_path in places:
+    for issuer_path in paths:
         for path in [issuer_path] if "/issuer/" in issuer_path else _list_issuers(context, issuer_path):
             child = _read_issuer(context, path)
-            compared = _evaluate_issuance_criteria(parent, child)
+            criteria_met = _evaluate_issuance_criteria(parent, child)
             name = child.get("issuer_name") if context.flags.get_bool("use_names") else ""
             matches_by_path[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
-                compared[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)
+                criteria_met[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)
             )
     if context.format != "table":
         return print_value(context, matches_by_path)
@@ -103,9 +105,11 @@ def _list_pki_mounts(context: Context) -> list[str]:
 
 
 def _list_issuers(context: Context, mount: str) -> list[str]:
-    plain = mount.strip("/")
-    reply = context.call(f"Error listing {mount}", "GET", f"{plain}/issuers", query={"list": "true"}, not_found_ok=True)
-    return [f"{plain}/issuer/{name}" for name in reply.data().get("keys") or []]
+    mount_path = mount.strip("/")
+    reply = context.call(
+        f"Error listing {mount}", "GET", f"{mount_path}/issuers", query={"list": "true"}, not_found_ok=True
+    )
+    return [f"{mount_path}/issuer/{name}" for name in reply.data().get("keys") or []]
 
 
 def _issue_intermediate(context: Context) -> int:
@@ -164,7 +168,7 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
         NameOID.POSTAL_CODE,
     )
     values = {
-        field: [str(each.value) for each in certificate.subject.get_attributes_for_oid(kind)]
+        field: [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(kind)]
         for field, kind in zip(_LISTS, kinds, strict=True)
     }
     common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
@@ -176,12 +180,12 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
         if isinstance(key, ec.EllipticCurvePublicKey)
         else "ed25519"
     )
-    life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     derived_settings: dict[str, Any] = {name: value for name, value in values.items() if value}
     derived_settings |= {
         **_read_constraints(certificate),
         "key_type": kind,
-        "ttl": f"{int(life.total_seconds())}s",
+        "ttl": f"{int(lifetime.total_seconds())}s",
         "common_name": str(common[-1].value) if common else "",
     }
     return derived_settings | (
@@ -196,20 +200,22 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     key_source = context.flags.get_string("type") if context.flags.is_declared("type") else "internal"
     if key_source not in _KEY_SOURCES:
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
-    child, above = mount.strip("/"), parent.strip("/").removesuffix("/json")
-    _read_issuer(context, above)
+    child, parent_path = mount.strip("/"), parent.strip("/").removesuffix("/json")
+    _read_issuer(context, parent_path)
     csr_fields = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
     csr_response = context.call(
         "Error generating a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", csr_fields
     ).data()
     sign_fields = {name: value for name, value in data.items() if name not in _CSR_ONLY}
     sign_fields |= {"csr": csr_response["csr"], "format": "pem_bundle"}
-    signed = context.call(f"Error signing with {parent}", "PUT", f"{above}/sign-intermediate", sign_fields).data()
-    body = {"certificate": signed["certificate"]}
-    brought = context.call("Error importing the issuer", "PUT", f"{child}/intermediate/set-signed", body).data()
-    mapping = brought.get("mapping")
+    sign_response = context.call(
+        f"Error signing with {parent}", "PUT", f"{parent_path}/sign-intermediate", sign_fields
+    ).data()
+    body = {"certificate": sign_response["certificate"]}
+    import_response = context.call("Error importing the issuer", "PUT", f"{child}/intermediate/set-signed", body).data()
+    mapping = import_response.get("mapping")
     names = mapping if isinstance(mapping, dict) else {}
-    imported = brought.get("imported_issuers") or ()  # an existing key may have older issuers too
+    imported = import_response.get("imported_issuers") or ()  # an existing key may have older issuers too
     issuer = next((name for name in (*imported, *names) if names.get(name) == csr_response["key_id"]), "")
     if name := context.flags.get_string("issuer_name"):
         context.call("Error naming the issuer", "PUT", f"{child}/issuer/{issuer}", {"issuer_name": name})

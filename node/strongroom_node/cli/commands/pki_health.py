@@ -80,7 +80,10 @@ def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
         text = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
         certificate = x509.load_pem_x509_certificate(text.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
-        limits = {each: mount.config.get_period("ca_validity_period", f"{kind}_expiry_{each}") for each in _SEVERITIES}
+        limits = {
+            severity: mount.config.get_period("ca_validity_period", f"{kind}_expiry_{severity}")
+            for severity in _SEVERITIES
+        }
         yield _check_expiry(
             mount, f"/{mount.path}/issuer/{name}", "The issuer", certificate.not_valid_after_utc, limits
         )
@@ -153,10 +156,10 @@ def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
         return
     if not mount.config.is_enabled("allow_acme_headers"):
         return
-    sent = [
+    response_headers = [
         str(name).lower() for name in mount.read(f"/sys/mounts/{mount.path}/tune").get("allowed_response_headers") or []
     ]
-    if missing := [name for name in _HEADERS if name not in sent]:
+    if missing := [name for name in _HEADERS if name not in response_headers]:
         yield HealthFinding(
             "critical", path, f"The mount does not send {', '.join(missing)}, which ACME needs: tune it"
         )
@@ -179,7 +182,7 @@ def run_checks(mount: PKIMount) -> dict[str, list[HealthFinding]]:
     findings = {}
     for name, check in CHECKS.items():
         parts = [part for part, parent in PARENTS.items() if parent == name]
-        if not any(mount.config.is_enabled(each) for each in (name, *parts)):
+        if not any(mount.config.is_enabled(check_name) for check_name in (name, *parts)):
             continue
         try:
             findings[name] = list(check(mount))
@@ -216,11 +219,11 @@ def _run_health_check(context: Context) -> int:
         PKIMount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC), config)
     )
     if context.format != "table":
-        print_value(context, {name: [each._asdict() for each in results] for name, results in findings.items()})
+        print_value(context, {name: [finding._asdict() for finding in results] for name, results in findings.items()})
     else:
-        rows = [(name, *each) for name, results in findings.items() for each in results]
+        rows = [(name, *finding) for name, results in findings.items() for finding in results]
         context.streams.print_line(fit_table(("check", "status", "endpoint", "message"), rows, _WIDTH))
-    code = max((CODES[each.status] for results in findings.values() for each in results), default=OK)
+    code = max((CODES[finding.status] for results in findings.values() for finding in results), default=OK)
     return code if code >= RETURN_INDICATORS[indicator] else OK
 
 

@@ -74,7 +74,7 @@ def load_health_config(path: str, *, is_default_disabled: bool) -> HealthConfig:
 
 
 def _build_config(checks: object, *, is_default_disabled: bool) -> HealthConfig:
-    if not isinstance(checks, dict) or not all(isinstance(each, dict) for each in checks.values()):
+    if not isinstance(checks, dict) or not all(isinstance(parameters, dict) for parameters in checks.values()):
         raise ValueError("expected a JSON object with one object for each check")
     config = HealthConfig(checks, is_default_disabled)
     for check, parameters in config.checks.items():

@@ -103,12 +103,12 @@ def _reload_plugins(context: Context) -> int:
     body: Body = {"scope": scope} if kind else {"plugin": plugin, "mounts": mounts or None, "scope": scope}
     reply = context.call("Error reloading plugin/mounts", "PUT", path, body)
     print_response_warnings(context, reply)
-    thing = f"plugin: {plugin}" if plugin else f"mounts: {format_go_value(mounts)}"
+    subject = f"plugin: {plugin}" if plugin else f"mounts: {format_go_value(mounts)}"
     reload_id = reply.data().get("reload_id")
     if scope and reload_id:
-        context.streams.print_line(f"Success! Reloading {thing}, reload_id: {reload_id}")
+        context.streams.print_line(f"Success! Reloading {subject}, reload_id: {reload_id}")
     else:
-        context.streams.print_line(f"Success! Reloaded {thing}")
+        context.streams.print_line(f"Success! Reloaded {subject}")
     return OK
 
 

@@ -49,16 +49,16 @@ def _write_policy(context: Context) -> int:
         except ValueError as error:
             raise CommandFailed(f"Error opening policy file: {error}") from error
     name = _normalize_name(context)
-    doing = f"Error uploading policy {name}"
-    misplaced = list(find_misplaced_policy_paths(rules, list_visible_engines(context, doing)))
+    error_prefix = f"Error uploading policy {name}"
+    path_warnings = list(find_misplaced_policy_paths(rules, list_visible_engines(context, error_prefix)))
     try:
-        secret = context.call(doing, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).envelope()
+        secret = context.call(error_prefix, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).envelope()
     except CommandFailed as error:
         if "invalid capability" in str(error):
             raise CommandFailed(f"{error}\n\nCapabilities are: {CAPABILITIES}.") from error.__cause__
         raise
     print_warnings(context, secret.warnings if secret is not None else None)
-    for reason in misplaced:
+    for reason in path_warnings:
         context.streams.print_stderr(wrap_text(f"WARNING! {reason}", 0))
     context.streams.print_line(f"Success! Uploaded policy: {name}")
     return OK

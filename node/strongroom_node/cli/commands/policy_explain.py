@@ -60,7 +60,9 @@ def _explain_denials(context: Context) -> int:
         line(escape_controls(f"    {'Not denied by the current policies. ' * denial['allowed']}{denial['summary']}"))
         if denial["suggested_rule"]:
             line(textwrap.indent(denial["suggested_rule"], "    "))
-    report_omitted(context, totals["hidden"], totals["requests"] - sum(one["requests"] for one in data["denials"]))
+    report_omitted(
+        context, totals["hidden"], totals["requests"] - sum(denial["requests"] for denial in data["denials"])
+    )
     return OK
 
 

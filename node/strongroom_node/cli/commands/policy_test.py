@@ -46,11 +46,11 @@ def _list_files(path: str) -> Iterator[str]:
     if not os.path.isdir(path):  # noqa: PTH112 -- pathlib costs 5 ms
         yield os.path.normpath(path)
         return
-    for folder, subfolders, names in os.walk(path, onerror=_raise_unreadable):
-        subfolders[:] = sorted(name for name in subfolders if not name.startswith("."))
+    for directory, subdirectories, names in os.walk(path, onerror=_raise_unreadable):
+        subdirectories[:] = sorted(name for name in subdirectories if not name.startswith("."))
         for name in sorted(names):
             if name.lower().endswith((".hcl", ".json")) and not name.startswith("."):
-                yield os.path.normpath(os.path.join(folder, name))  # noqa: PTH118 -- as above
+                yield os.path.normpath(os.path.join(directory, name))  # noqa: PTH118 -- as above
 
 
 def _raise_unreadable(error: OSError) -> None:

@@ -29,7 +29,7 @@ from strongroom_node.cli.progress import ProgressLine
 BATCH_REQUESTS: Final = 500
 """Half of the server's limit, so that a batch with the longest paths still fits into a body."""
 
-_DOING: Final = "Error trying the policy"
+_ERROR_PREFIX: Final = "Error trying the policy"
 _EFFECTS: Final = {"denied": "denied from now on", "unknown": "cannot be decided", "allowed": "allowed from now on"}
 
 
@@ -48,7 +48,7 @@ def _try_policy(context: Context) -> int:
     if flags.is_provided("audit"):
         data = _try_on_audit_logs(context, proposal)
     else:
-        data = fetch_report(context, _DOING, "PUT", "sys/policies/try", proposal | read_period(context))
+        data = fetch_report(context, _ERROR_PREFIX, "PUT", "sys/policies/try", proposal | read_period(context))
     if context.format != "table":
         print_value(context, data)
     else:
@@ -65,8 +65,10 @@ def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> s
     """Say that a policy does not exist, and suggest the nearest name if the token may list the policies."""
     text = f'The policy "{name}" does not exist{"" if is_held else ", and nothing holds it"}.'
     with suppress(CommandFailed):
-        names = context.call(_DOING, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
-        text += "".join(f' Did you mean "{one}"?' for one in find_similar_names(name.lower(), names)[:1])
+        names = context.call(_ERROR_PREFIX, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
+        text += "".join(
+            f' Did you mean "{similar_name}"?' for similar_name in find_similar_names(name.lower(), names)[:1]
+        )
     return text if context.flags.get_bool("delete") else f"{text} If it is new, add -new."
 
 
@@ -79,7 +81,7 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
         for offset in range(0, len(requests), BATCH_REQUESTS):
             progress.show_count("Evaluating", offset, "requests", len(requests))
             fields = {**proposal, "requests": requests[offset : offset + BATCH_REQUESTS], "limit": BATCH_REQUESTS}
-            data = context.call(_DOING, "PUT", "sys/policies/try", fields).data()
+            data = context.call(_ERROR_PREFIX, "PUT", "sys/policies/try", fields).data()
             totals.update(data["totals"])
             changes += data["changes"]
     del totals["callers"]

@@ -28,15 +28,18 @@ def _find_holders(context: Context) -> int:
         return print_value(context, data)
     streams, totals = context.streams, data["totals"]
     if data["policies"]:
-        rows = [[one["name"], str(one["line"]), one["path"], one["access"]] for one in data["policies"]]
+        rows = [[policy["name"], str(policy["line"]), policy["path"], policy["access"]] for policy in data["policies"]]
         _print_table(context, ("Policy", "Line", "Path", "Access"), rows)
     else:
         streams.print_line('No policy but "root" allows this request.\n')
     if data["holders"]:
-        rows = [[one["path"], ", ".join(one["policies"]), one["access"], *_format_use(one)] for one in data["holders"]]
+        rows = [
+            [policy["path"], ", ".join(policy["policies"]), policy["access"], *_format_use(policy)]
+            for policy in data["holders"]
+        ]
         _print_table(context, ("Holder", "Policies", "Access", "Requests", "Last"), rows)
     if data["callers"]:
-        rows = [[format_owner_name(one), *_format_use(one)] for one in data["callers"]]
+        rows = [[format_owner_name(policy), *_format_use(policy)] for policy in data["callers"]]
         _print_table(context, ("Caller", "Requests", "Last"), rows)
     if data["has_usage"]:
         streams.print_line(f"{format_count(totals['callers'], 'caller')} sent this request{format_period(data)}.")

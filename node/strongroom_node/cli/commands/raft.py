@@ -66,11 +66,11 @@ def _join_cluster(context: Context) -> int:
         raise CommandFailed(f"{error}\n\n{wrap_text(reason, 0)}") from error
     if warning := reply.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(wrap_text(warning, 0))
-    joined = reply.data()
+    join_result = reply.data()
     if context.format != "table":
-        return print_value(context, joined)
+        return print_value(context, join_result)
     context.streams.print_line(
-        format_table(("Key", "Value"), [("Joined", format_go_value(bool(joined.get("joined"))))])
+        format_table(("Key", "Value"), [("Joined", format_go_value(bool(join_result.get("joined"))))])
     )
     return OK
 

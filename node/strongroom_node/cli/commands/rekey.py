@@ -135,7 +135,7 @@ def _submit_share(context: Context, base: str) -> int:
     if is_verification:
         context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
         return OK
-    return print_unrecoverable_output(context, lambda shown: _print_keys(shown, status, response))
+    return print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, status, response))
 
 
 def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
@@ -190,8 +190,8 @@ def _print_keys(context: Context, status: Body, response: Body) -> int:
     fingerprints = _coerce_strings(response.get("pgp_fingerprints"))
     context.streams.print_line()
     for index, key in enumerate(keys):
-        mark = f" fingerprint: {fingerprints[index]}; value" if index < len(fingerprints) else ""
-        context.streams.print_line(f"Key {index + 1}{mark}: {key}")
+        label = f" fingerprint: {fingerprints[index]}; value" if index < len(fingerprints) else ""
+        context.streams.print_line(f"Key {index + 1}{label}: {key}")
     context.streams.print_line(f"\nOperation nonce: {format_go_value(response.get('nonce', ''))}")
     if not keys:
         context.streams.print_line("\n" + DONE_WITHOUT_SHARES)
@@ -202,14 +202,14 @@ def _print_keys(context: Context, status: Body, response: Body) -> int:
         "threshold": format_go_value(status.get("t", 0)),
         "kind": kind,
     }
-    more = UNSEALS if kind == "unseal" else ""
+    unseal_note = UNSEALS if kind == "unseal" else ""
     if response.get("verification_required"):
-        context.streams.print_line("\n" + wrap_text((VERIFY + more).format(**counts), 0))
+        context.streams.print_line("\n" + wrap_text((VERIFY + unseal_note).format(**counts), 0))
         use = "unseal" if kind == "unseal" else "perform operations on"
         context.streams.print_line("\n" + wrap_text(VERIFY_FOLLOWS.format(use=use), 0))
         context.streams.print_line(f"\nVerification nonce: {format_go_value(response.get('verification_nonce', ''))}")
         return OK
-    context.streams.print_line("\n" + wrap_text((DONE + more).format(**counts), 0))
+    context.streams.print_line("\n" + wrap_text((DONE + unseal_note).format(**counts), 0))
     return OK
 
 

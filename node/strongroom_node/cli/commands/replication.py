@@ -105,8 +105,10 @@ def _show_lost(context: Context) -> int:
         context.streams.print_line(f"The report is not exact: any write{since} may be lost.")
     else:
         context.streams.print_line("The report is exact." if changes or leases else "No write was lost.")
-    _print_section(context, ("Lost Change", "Operation"), [[one["path"], one["operation"]] for one in changes])
-    _print_section(context, ("Unrevoked Lease", "Account"), [[one["lease_id"], one["account"]] for one in leases])
+    _print_section(context, ("Lost Change", "Operation"), [[change["path"], change["operation"]] for change in changes])
+    _print_section(
+        context, ("Unrevoked Lease", "Account"), [[change["lease_id"], change["account"]] for change in leases]
+    )
     if leases:
         context.streams.print_line("\nThese credentials stay valid until you delete them in their external systems.")
     if report["snapshot"]:

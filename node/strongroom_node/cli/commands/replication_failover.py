@@ -23,7 +23,7 @@ def _switch_over(context: Context) -> int:
             f"{primary.address} is not the primary: {secondary.address} already is. Nothing was changed."
             " If you are repeating an interrupted switchover, it has completed."
         )
-    if problem := _find_obstacle(primary, primary_status, secondary, secondary_status):
+    if problem := _find_blocker(primary, primary_status, secondary, secondary_status):
         raise CommandFailed(f"{problem} Nothing was changed.")
     secondary.read(f"checking the token at {secondary.address}", "lost", is_lookup=True)
     is_demoted = primary_status["state"] == "idle"
@@ -55,7 +55,7 @@ def _switch_over(context: Context) -> int:
     return code if report["exact"] else SERVER_ERROR
 
 
-def _find_obstacle(primary: Site, primary_status: Body, secondary: Site, secondary_status: Body) -> str:
+def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondary_status: Body) -> str:
     """Return why a switchover could lose writes or fail halfway, or "". It may resume after the demotion."""
     if primary_status.get("state") not in {"running", "idle"}:
         return f"{primary.address} is not the primary; its mode is {primary_status['mode']}."

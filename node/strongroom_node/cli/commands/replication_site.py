@@ -40,20 +40,20 @@ class Site:
         settings = build_client_settings(flags, context.environment)
         # Replication belongs to the root namespace, and a wrapped response could not be read.
         settings = settings._replace(address=address or settings.address, namespace="", wrap_ttl="")
-        is_dry = flags.get_bool("output-curl-string") or flags.get_bool("output-policy")
-        self._client = SyncClient(settings, context.resolve_token() if token is None else token, is_dry=is_dry)
+        is_dry_run = flags.get_bool("output-curl-string") or flags.get_bool("output-policy")
+        self._client = SyncClient(settings, context.resolve_token() if token is None else token, is_dry_run=is_dry_run)
         self.address = redact_address(settings.address)
 
-    def read(self, doing: str, path: str, *, is_lookup: bool = False) -> Body:
+    def read(self, error_prefix: str, path: str, *, is_lookup: bool = False) -> Body:
         """Return the data of a path. A lookup that a command needs for its plan is also sent in a dry run."""
         return self._context.attempt(
-            f"Error {doing}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=is_lookup)
+            f"Error {error_prefix}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=is_lookup)
         ).data()
 
-    def write(self, doing: str, path: str, **fields: Any) -> Response:
+    def write(self, error_prefix: str, path: str, **fields: Any) -> Response:
         """Write the fields that are not empty strings to a path."""
         body = {name: value for name, value in fields.items() if value != ""}
-        return self._context.attempt(f"Error {doing}", lambda: self._client.call("PUT", _API_PATH + path, body))
+        return self._context.attempt(f"Error {error_prefix}", lambda: self._client.call("PUT", _API_PATH + path, body))
 
     def read_status(self, *, is_lookup: bool = True) -> Body:
         """Return the site's replication status."""
@@ -74,7 +74,7 @@ class Site:
     def poll(
         self,
         progress: ProgressLine,
-        awaited: str,
+        description: str,
         read: Callable[[], Body],
         is_done: Callable[[Body], bool],
         describe: Callable[[Body], str],
@@ -94,6 +94,6 @@ class Site:
                     return data
                 phase = reason = describe(data)
             if seconds and time.monotonic() >= deadline:
-                raise CommandFailed(f"Timed out after {format_seconds(seconds)} waiting for {awaited}: {reason}")
-            progress.show_wait(f"Waiting for {awaited}; {phase}")
+                raise CommandFailed(f"Timed out after {format_seconds(seconds)} waiting for {description}: {reason}")
+            progress.show_wait(f"Waiting for {description}; {phase}")
             time.sleep(POLL_INTERVAL_SECONDS)

@@ -21,14 +21,14 @@ def _restore_mount(context: Context) -> int:
     path = context.arguments[0].strip("/")
     if not path:
         raise UsageFailed("The path is empty")
-    doing, is_table, is_confirmed = f"Error restoring {path}/", context.format == "table", flags.get_bool("yes")
+    error_prefix, is_table, is_confirmed = f"Error restoring {path}/", context.format == "table", flags.get_bool("yes")
     body = {"accessor": flags.get_string("accessor"), "to": flags.get_string("to")}
-    plan = context.call(doing, "PUT", f"{_API_PATH}/{path}", {**body, "dry_run": True}).data()
+    plan = context.call(error_prefix, "PUT", f"{_API_PATH}/{path}", {**body, "dry_run": True}).data()
     if is_table:
         subject = f"the {plan['type']} secrets engine that was disabled at {plan['disabled_time'][:19]}Z"
         context.streams.print_line(escape_controls(f"Plan: restore {subject} to {plan['to']}."))
     if is_confirmed:
-        context.call(doing, "PUT", f"{_API_PATH}/{path}", {**body, "accessor": plan["accessor"]})
+        context.call(error_prefix, "PUT", f"{_API_PATH}/{path}", {**body, "accessor": plan["accessor"]})
     if not is_table:
         print_value(context, {**plan, "applied": is_confirmed})
     elif is_confirmed:

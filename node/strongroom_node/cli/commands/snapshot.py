@@ -98,8 +98,10 @@ def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter
     """Verify a snapshot file, and count its keys if a counter is provided. Raises CorruptArchive or OSError."""
     total_bytes = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
-        take_state = counter.count_chunk if counter else lambda _chunk: None
-        return read_archive(file, lambda done: progress.show_bytes("Checking", done, total_bytes), take_state)
+        consume_state = counter.count_chunk if counter else lambda _chunk: None
+        return read_archive(
+            file, lambda checked_bytes: progress.show_bytes("Checking", checked_bytes, total_bytes), consume_state
+        )
 
 
 def _restore_snapshot(context: Context) -> int:
@@ -159,8 +161,8 @@ def _inspect_snapshot(context: Context) -> int:
         "Servers": ", ".join(_list_server_ids(meta)) or None,
         "Sums": "right, with a seal" if archive.has_seal else "right, without a seal",
     }
-    shown = [[name, format_go_value(value)] for name, value in rows.items() if value is not None]
-    context.streams.print_line(format_table(["Key", "Value"], shown))
+    table_rows = [[name, format_go_value(value)] for name, value in rows.items() if value is not None]
+    context.streams.print_line(format_table(["Key", "Value"], table_rows))
     keys = meta.get("keys")
     if isinstance(keys, dict) and keys:
         context.streams.print_line()

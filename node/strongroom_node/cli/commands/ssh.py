@@ -223,5 +223,5 @@ SSH: Final = Command(
     ),
     arguments_min=1,
     arguments_max=MANY,
-    hands_on=True,
+    passes_arguments=True,
 )

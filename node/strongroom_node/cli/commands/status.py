@@ -74,11 +74,11 @@ def read_leader_status(context: Context, *, is_sealed: bool) -> Body:
 
 def merge_status(seal: Body, leader: Body) -> Body:
     """Merge the seal status and the leader status into one dict."""
-    joined = {key: seal[key] for key in (*SEAL_KEYS, *sorted(set(seal) - set(SEAL_KEYS))) if key in seal}
-    joined.update({key: leader[key] for key in LEADER_KEYS if key in leader})
-    joined.setdefault("ha_enabled", False)
-    ordered = {key: joined[key] for key in (*SEAL_KEYS, *LEADER_KEYS) if key in joined}
-    return {key: value for key, value in ordered.items() if value or key not in _OMITTED_WHEN_EMPTY}
+    merged = {key: seal[key] for key in (*SEAL_KEYS, *sorted(set(seal) - set(SEAL_KEYS))) if key in seal}
+    merged.update({key: leader[key] for key in LEADER_KEYS if key in leader})
+    merged.setdefault("ha_enabled", False)
+    ordered_status = {key: merged[key] for key in (*SEAL_KEYS, *LEADER_KEYS) if key in merged}
+    return {key: value for key, value in ordered_status.items() if value or key not in _OMITTED_WHEN_EMPTY}
 
 
 def print_status(context: Context, status: Body) -> None:
@@ -92,28 +92,32 @@ def print_status(context: Context, status: Body) -> None:
 def build_status_rows(status: Body) -> list[tuple[str, str]]:
     """Return the rows of the status table."""
 
-    def cell(key: str) -> str:
+    def format_cell(key: str) -> str:
         return format_go_value(status.get(key, ""))
 
     is_recovery = bool(status.get("recovery_seal"))
     prefix = "Recovery " if is_recovery else ""
-    rows = [("Seal Type", cell("type"))]
+    rows = [("Seal Type", format_cell("type"))]
     if is_recovery:
         rows.append(("Recovery Seal Type", str(status.get("recovery_seal_type") or "shamir")))
-    rows += [("Initialized", cell("initialized")), ("Sealed", cell("sealed"))]
-    rows += [(f"Total {prefix}Shares", cell("n")), ("Threshold", cell("t"))]
+    rows += [("Initialized", format_cell("initialized")), ("Sealed", format_cell("sealed"))]
+    rows += [(f"Total {prefix}Shares", format_cell("n")), ("Threshold", format_cell("t"))]
     if status.get("sealed"):
-        rows.append((f"Unseal {prefix}Progress".replace("  ", " "), f"{cell('progress')}/{cell('t')}"))
-        rows.append((f"Unseal {prefix}Nonce".replace("  ", " "), cell("nonce")))
-    rows += [*_build_seal_condition_rows(status), ("Version", cell("version")), ("Build Date", cell("build_date"))]
-    rows.append(("Storage Type", cell("storage_type")))
+        rows.append((f"Unseal {prefix}Progress".replace("  ", " "), f"{format_cell('progress')}/{format_cell('t')}"))
+        rows.append((f"Unseal {prefix}Nonce".replace("  ", " "), format_cell("nonce")))
+    rows += [
+        *_build_seal_condition_rows(status),
+        ("Version", format_cell("version")),
+        ("Build Date", format_cell("build_date")),
+    ]
+    rows.append(("Storage Type", format_cell("storage_type")))
     if status.get("cluster_name"):
-        rows += [("Cluster Name", cell("cluster_name")), ("Cluster ID", cell("cluster_id"))]
+        rows += [("Cluster Name", format_cell("cluster_name")), ("Cluster ID", format_cell("cluster_id"))]
     if status.get("removed_from_cluster"):
         rows.append(("Removed From Cluster", "true"))
     if status.get("on_hold"):
         rows.append(("On Hold", "true (no external system is changed until sys/takeover/activate)"))
-    rows.append(("HA Enabled", cell("ha_enabled")))
+    rows.append(("HA Enabled", format_cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):
         rows += _build_ha_rows(status)
     for key, title in (
@@ -123,7 +127,7 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
         ("replication_dr_mode", "DR Replication Mode"),
     ):
         if status.get(key):
-            rows.append((title, cell(key)))
+            rows.append((title, format_cell(key)))
     return rows
 
 

@@ -44,18 +44,20 @@ def _print_entries(context: Context, entries: list[Body]) -> int:
     elif entries:
         rows = [
             [
-                one["destination"],
-                _format_secret(one),
-                one.get("external_name", "-"),
-                one["sync_status"],
-                f"{one['updated_at'][:19]}Z",
+                entry["destination"],
+                _format_secret(entry),
+                entry.get("external_name", "-"),
+                entry["sync_status"],
+                f"{entry['updated_at'][:19]}Z",
             ]
-            for one in entries
+            for entry in entries
         ]
         header = ("Destination", "Secret", "Remote Name", "Status", "Updated")
         context.streams.print_table(header, [[escape_controls(cell) for cell in row] for row in rows])
         errors = (
-            f"{_format_secret(one)} at {one['destination']}: {one['error']}" for one in entries if one.get("error")
+            f"{_format_secret(entry)} at {entry['destination']}: {entry['error']}"
+            for entry in entries
+            if entry.get("error")
         )
         for error in dict.fromkeys(errors):
             context.streams.print_stderr(escape_controls(error))
@@ -69,7 +71,11 @@ def _change_associations(context: Context, action: str) -> int:
     secrets = [_resolve_secret(context, argument) for argument in context.arguments[1:]]
     if action == "remove":
         confirm_plan(
-            context, [f"Stop syncing {_format_secret(one)}, and delete its copy at {destination}." for one in secrets]
+            context,
+            [
+                f"Stop syncing {_format_secret(association)}, and delete its copy at {destination}."
+                for association in secrets
+            ],
         )
     entries: list[Body] = []
     warnings: list[str] = []
@@ -87,11 +93,11 @@ def _change_associations(context: Context, action: str) -> int:
                 if error.status not in {400, 403}:  # it would be the same for the other secrets
                     break
                 continue
-            described = list(response.data()["associated_secrets"].values())
-            if not described:
+            associations = list(response.data()["associated_secrets"].values())
+            if not associations:
                 failures.append(CommandFailed(f"{name} is not synced to {destination}"))
-            entries += [entry | {"destination": destination} for entry in described]
-            if (envelope := response.envelope()) is not None and not any(map(is_failed, described)):
+            entries += [entry | {"destination": destination} for entry in associations]
+            if (envelope := response.envelope()) is not None and not any(map(is_failed, associations)):
                 warnings += envelope.warnings or ()
     print_warnings(context, list(dict.fromkeys(warnings)))
     code = _print_entries(context, entries) if entries else OK
@@ -106,12 +112,16 @@ def _show_status(context: Context) -> int:
     selected = [parse_destination(argument) for argument in context.arguments]
     if argument := context.flags.get_string("secret"):
         secret = _resolve_secret(context, argument)
-        doing = f"Error reading the status of {_format_secret(secret)}"
-        data = context.call(doing, "GET", "sys/sync/associations/destinations", query={**secret}).data()
+        error_prefix = f"Error reading the status of {_format_secret(secret)}"
+        data = context.call(error_prefix, "GET", "sys/sync/associations/destinations", query={**secret}).data()
         statuses = data["associated_destinations"]
         return _print_entries(
             context,
-            [{"destination": key, **secret, **one} for key, one in statuses.items() if key in (selected or statuses)],
+            [
+                {"destination": key, **secret, **entry}
+                for key, entry in statuses.items()
+                if key in (selected or statuses)
+            ],
         )
     destinations = selected or list_destinations(context)
     entries: list[Body] = []

@@ -46,8 +46,8 @@ def list_destinations(context: Context) -> list[str]:
 
 def read_associations(context: Context, destination: str, *, is_lookup: bool = False) -> list[Body]:
     """Return a destination's entries: one for each secret, or for each of its keys."""
-    doing, path = f"Error reading the secrets of {destination}", f"{API_PATH}/{destination}/associations"
-    return list(context.call(doing, "GET", path, ignore_dry_run=is_lookup).data()["associated_secrets"].values())
+    error_prefix, path = f"Error reading the secrets of {destination}", f"{API_PATH}/{destination}/associations"
+    return list(context.call(error_prefix, "GET", path, ignore_dry_run=is_lookup).data()["associated_secrets"].values())
 
 
 def is_failed(entry: Body) -> bool:
@@ -88,8 +88,8 @@ def _write(context: Context) -> int:
         for key, equals, value in pairs
         if equals and key in CREDENTIAL_FIELDS
     }
-    others = [argument for argument in arguments if argument.partition("=")[0] not in fields]
-    body = parse_data(others, context.streams) | fields
+    other_arguments = [argument for argument in arguments if argument.partition("=")[0] not in fields]
+    body = parse_data(other_arguments, context.streams) | fields
     if context.flags.is_provided("tag"):
         body["custom_tags"] = context.flags.get_pairs("tag")
     response = context.call(f"Error writing {destination}", "PUT", f"{API_PATH}/{destination}", body)

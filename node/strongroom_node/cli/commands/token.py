@@ -13,29 +13,31 @@ ACCESSOR: Final = Flag("accessor", "The argument is an accessor, not a token.", 
 
 
 def _look_up_token(context: Context) -> int:
-    doing = "Error looking up token"
+    error_prefix = "Error looking up token"
     is_accessor = context.flags.get_bool("accessor")
     if is_accessor and not context.arguments:
         raise UsageFailed("Not enough arguments with -accessor (expected 1, got 0)")
     if not context.arguments:
-        return print_secret(context, context.call(doing, "GET", "auth/token/lookup-self").envelope())
+        return print_secret(context, context.call(error_prefix, "GET", "auth/token/lookup-self").envelope())
     argument = context.arguments[0].strip()
     if is_accessor:
-        reply = context.call(doing, "POST", "auth/token/lookup-accessor", {"accessor": argument})
+        reply = context.call(error_prefix, "POST", "auth/token/lookup-accessor", {"accessor": argument})
     else:
-        reply = context.call(doing, "POST", "auth/token/lookup", {"token": argument})
+        reply = context.call(error_prefix, "POST", "auth/token/lookup", {"token": argument})
     return print_secret(context, reply.envelope())
 
 
 def _renew_token(context: Context) -> int:
-    doing, increment = "Error renewing token", context.flags.get_int("increment") // SECOND
+    error_prefix, increment = "Error renewing token", context.flags.get_int("increment") // SECOND
     target = context.arguments[0].strip() if context.arguments else None
     if target is None:
-        reply = context.call(doing, "PUT", "auth/token/renew-self", {"increment": increment})
+        reply = context.call(error_prefix, "PUT", "auth/token/renew-self", {"increment": increment})
     elif context.flags.get_bool("accessor"):
-        reply = context.call(doing, "POST", "auth/token/renew-accessor", {"accessor": target, "increment": increment})
+        reply = context.call(
+            error_prefix, "POST", "auth/token/renew-accessor", {"accessor": target, "increment": increment}
+        )
     else:
-        reply = context.call(doing, "PUT", "auth/token/renew", {"increment": increment, "token": target})
+        reply = context.call(error_prefix, "PUT", "auth/token/renew", {"increment": increment, "token": target})
     auth = reply.json().get("auth")
     if context.flags.get_bool("fail-if-not-fulfilled") and auth and int(auth.get("lease_duration") or 0) < increment:
         raise CommandFailed(
@@ -65,31 +67,31 @@ def _revoke_token(context: Context) -> int:
     _check_revoke_arguments(context)
     flags, arguments = context.flags, [argument.strip() for argument in context.arguments]
     mode, is_accessor, is_self = flags.get_string("mode"), flags.get_bool("accessor"), flags.get_bool("self")
-    doing = "Error revoking token"
+    error_prefix = "Error revoking token"
     if is_self:
-        context.call(doing, "PUT", "auth/token/revoke-self")
+        context.call(error_prefix, "PUT", "auth/token/revoke-self")
     elif is_accessor:
-        context.call(doing, "POST", "auth/token/revoke-accessor", {"accessor": arguments[0]})
+        context.call(error_prefix, "POST", "auth/token/revoke-accessor", {"accessor": arguments[0]})
     elif mode == "path":
-        context.call(doing, "PUT", f"sys/leases/revoke-prefix/{arguments[0]}")
+        context.call(error_prefix, "PUT", f"sys/leases/revoke-prefix/{arguments[0]}")
     else:
         path = "auth/token/revoke-orphan" if mode else "auth/token/revoke"
-        context.call(doing, "PUT", path, {"token": arguments[0]})
+        context.call(error_prefix, "PUT", path, {"token": arguments[0]})
     context.streams.print_line("Success! Revoked token (if it existed)")
     return OK
 
 
 def _show_capabilities(context: Context) -> int:
     *token, path = context.arguments
-    doing = "Error listing capabilities"
+    error_prefix = "Error listing capabilities"
     if context.flags.get_bool("accessor"):
         if not token:
             raise UsageFailed("Not enough arguments with -accessor (expected 2, got 1)")
-        reply = context.call(doing, "POST", "sys/capabilities-accessor", {"accessor": token[0], "path": path})
+        reply = context.call(error_prefix, "POST", "sys/capabilities-accessor", {"accessor": token[0], "path": path})
     elif token:
-        reply = context.call(doing, "POST", "sys/capabilities", {"token": token[0], "path": path})
+        reply = context.call(error_prefix, "POST", "sys/capabilities", {"token": token[0], "path": path})
     else:
-        reply = context.call(doing, "POST", "sys/capabilities-self", {"path": path})
+        reply = context.call(error_prefix, "POST", "sys/capabilities-self", {"path": path})
     capabilities = reply.data().get("capabilities")
     names = sorted(str(name) for name in capabilities) if isinstance(capabilities, list) else []
     if context.format != "table":

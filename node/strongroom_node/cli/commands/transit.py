@@ -61,9 +61,11 @@ def _wrap_key(key: bytes, wrapping_key: str) -> str:
         raise CommandFailed("The server's wrapping key cannot be read") from error
     if not isinstance(public, rsa.RSAPublicKey):
         raise CommandFailed("The server's wrapping key is no RSA key")
-    once = AESGCM.generate_key(256)
+    ephemeral_key = AESGCM.generate_key(256)
     oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
-    return base64.b64encode(public.encrypt(once, oaep) + aes_key_wrap_with_padding(once, key)).decode()
+    return base64.b64encode(
+        public.encrypt(ephemeral_key, oaep) + aes_key_wrap_with_padding(ephemeral_key, key)
+    ).decode()
 
 
 IMPORT: Final = Command(

@@ -52,15 +52,15 @@ def _unseal_server(context: Context) -> int:
 
 def _submit_share(context: Context, body: Body) -> Body:
     """Submit a key share, and explain ambiguous outcomes on standard error."""
-    doing = "Error unsealing"
-    before = 0 if context.create_client().is_dry else _read_progress(context, doing)
+    error_prefix = "Error unsealing"
+    before = 0 if context.create_client().is_dry_run else _read_progress(context, error_prefix)
     try:
-        seal = context.call(doing, "PUT", "sys/unseal", body).data()
+        seal = context.call(error_prefix, "PUT", "sys/unseal", body).data()
     except CommandFailed as error:
         if "Vault is not initialized" in str(error):
             raise CommandFailed(f"{error}\n\n{wrap_text(NOT_INVITED, 0)}") from error
         is_removed = "was removed from its cluster" in str(error)
-        if before and error.status and not is_removed and not _read_progress(context, doing):
+        if before and error.status and not is_removed and not _read_progress(context, error_prefix):
             raise CommandFailed(f"{error}\n\n{wrap_text(DROPPED, 0)}") from error
         raise
     progress = seal.get("progress") if before and seal.get("sealed") else None
@@ -75,10 +75,10 @@ def _submit_share(context: Context, body: Body) -> Body:
     return seal
 
 
-def _read_progress(context: Context, doing: str) -> int:
+def _read_progress(context: Context, error_prefix: str) -> int:
     """Return the number of shares that the server has received, or 0 on an error response."""
     try:
-        return int(context.call(doing, "GET", "sys/seal-status").data().get("progress") or 0)
+        return int(context.call(error_prefix, "GET", "sys/seal-status").data().get("progress") or 0)
     except CommandFailed as error:
         if error.status:
             return 0
@@ -104,7 +104,7 @@ def _seal_server(context: Context) -> int:
 
 def _step_down(context: Context) -> int:
     client = context.create_client()
-    node = "" if client.is_dry else _describe_active_node(context)
+    node = "" if client.is_dry_run else _describe_active_node(context)
     context.call("Error stepping down", "PUT", "sys/step-down")
     context.streams.print_line(f"Success! Stepped down: {node or client.settings.address}")
     return OK

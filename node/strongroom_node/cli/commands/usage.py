@@ -45,12 +45,15 @@ def _report_callers(context: Context) -> int:
     context.streams.print_line(
         f"{len(callers):,} of {format_count(data['total_callers'], 'caller')}{format_period(data)}:\n"
     )
-    rows = [[one["id"], format_owner_name(one), *(f"{one[name]:,}" for name in _COUNTS.values())] for one in callers]
+    rows = [
+        [caller["id"], format_owner_name(caller), *(f"{caller[name]:,}" for name in _COUNTS.values())]
+        for caller in callers
+    ]
     context.streams.print_table(("ID", "Caller", *_COUNTS), rows)
     for caller in callers:
         if caller["logins"] >= FREQUENT_LOGINS_MIN and caller["requests"] <= 2 * caller["logins"]:
-            advice = "logs in for almost every request. It should reuse its token, or use batch tokens."
-            context.streams.print_line(f"\n{format_owner_name(caller)} {advice}")
+            hint = "logs in for almost every request. It should reuse its token, or use batch tokens."
+            context.streams.print_line(f"\n{format_owner_name(caller)} {hint}")
     return OK
 
 
@@ -80,8 +83,8 @@ def _report_stale(context: Context) -> int:
     elif data["results"]:
         unread = f"none since {data['counting_began'][:10]}" if data["counting_began"] else "unknown"
         rows = [
-            [escape_controls(one["path"]), format_time(one["updated_time"], ""), one["last_read"] or unread]
-            for one in data["results"]
+            [escape_controls(secret["path"]), format_time(secret["updated_time"], ""), secret["last_read"] or unread]
+            for secret in data["results"]
         ]
         context.streams.print_table(("Path", "Updated", "Last Read"), rows)
     else:

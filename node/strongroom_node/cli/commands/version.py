@@ -35,8 +35,8 @@ def _print_version_history(context: Context) -> int:
         return print_value(context, sort_keys(reply.json()))
     rows = [["Version", "Installation Time", "Build Date"], ["-------", "-----------------", "----------"]]
     for key in keys:
-        about = info.get(key)
-        details = about if isinstance(about, dict) else {}
+        version_info = info.get(key)
+        details = version_info if isinstance(version_info, dict) else {}
         rows.append([str(key), str(details.get("timestamp_installed") or ""), str(details.get("build_date") or "")])
     context.streams.print_stderr(NOTE)
     context.streams.print_line(align_columns(rows, "  "))

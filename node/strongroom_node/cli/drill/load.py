@@ -75,15 +75,15 @@ class LoadGenerator:
     @contextmanager
     def run(self) -> Iterator[None]:
         """Generate load during the block, then wait for the requests in flight."""
-        stopping = threading.Event()
+        stop_event = threading.Event()
         with ThreadPoolExecutor(THREADS_MAX + 1) as pool:
             self.start_time = time.monotonic()
-            scheduler = pool.submit(self._schedule_requests, pool, stopping)
+            scheduler = pool.submit(self._schedule_requests, pool, stop_event)
             try:
                 yield
             finally:
                 self.end_time = time.monotonic()
-                stopping.set()
+                stop_event.set()
                 scheduler.result()
 
     def has_recovered(self, since: float) -> bool:
@@ -105,12 +105,12 @@ class LoadGenerator:
                 show_progress(count, len(self.acknowledged))
         return result
 
-    def _schedule_requests(self, pool: ThreadPoolExecutor, stopping: threading.Event) -> None:
+    def _schedule_requests(self, pool: ThreadPoolExecutor, stop_event: threading.Event) -> None:
         for number, client in enumerate(itertools.cycle(self._clients)):
             pool.submit(self._write, client, f"key-{number}")
             if self.acknowledged:
                 pool.submit(self._read, client)
-            if stopping.wait(INTERVAL_SECONDS):
+            if stop_event.wait(INTERVAL_SECONDS):
                 return
 
     def _write(self, client: SyncClient, key: str) -> None:

@@ -14,7 +14,7 @@ KEYS_SHOWN_MAX = 3
 
 def build_report(drill: Body, load: LoadGenerator, verification: WriteVerification, max_gap_seconds: float) -> Body:
     """Build the result that `-format=json` prints. `drill` is the server's description of the drill."""
-    figures = {
+    stats = {
         "reads": summarize_samples(load.reads, load.start_time, load.end_time),
         "writes": summarize_samples(load.writes, load.start_time, load.end_time),
     }
@@ -33,13 +33,13 @@ def build_report(drill: Body, load: LoadGenerator, verification: WriteVerificati
     if not load.acknowledged:
         problems.append("no write was acknowledged")
     problems += [
-        f"{name} stopped for {each.longest_gap_seconds:.2f} s, longer than -max-gap ({max_gap_seconds:g} s)"
-        for name, each in figures.items()
-        if each.longest_gap_seconds > max_gap_seconds
+        f"{name} stopped for {operation_stats.longest_gap_seconds:.2f} s, longer than -max-gap ({max_gap_seconds:g} s)"
+        for name, operation_stats in stats.items()
+        if operation_stats.longest_gap_seconds > max_gap_seconds
     ]
     return {
         **{name: drill[name] for name in ("kind", "seconds", "start_time", "state", "node", "successor")},
-        **{name: each._asdict() for name, each in figures.items()},
+        **{name: operation_stats._asdict() for name, operation_stats in stats.items()},
         "acknowledged_writes": len(load.acknowledged),
         "lost_writes": len(verification.lost),
         "unverified_writes": len(verification.unverified),
@@ -52,12 +52,12 @@ def build_report(drill: Body, load: LoadGenerator, verification: WriteVerificati
 
 def format_report(report: Body) -> str:
     """Format a report as human-readable text."""
-    lines = [f"{name:<8}{_format_figures(OperationStats(**report[name]))}" for name in ("reads", "writes")]
+    lines = [f"{name:<8}{_format_stats(OperationStats(**report[name]))}" for name in ("reads", "writes")]
     if report["successor"] not in {"", report["node"]}:
         lines.append(f"leader  {report['successor']} took over from {report['node']}")
     elif report["state"] == "completed":
-        advice = "; a longer silence (-seconds) causes one" if report["kind"] == "silence" else ""
-        lines.append(f"leader  {report['node']} is still active, so there was no lasting failover{advice}")
+        hint = "; a longer silence (-seconds) causes one" if report["kind"] == "silence" else ""
+        lines.append(f"leader  {report['node']} is still active, so there was no lasting failover{hint}")
     lines.append("")
     if report["passed"]:
         lines.append(
@@ -67,9 +67,9 @@ def format_report(report: Body) -> str:
     return "\n".join([*lines, *(f"Failed: {problem}." for problem in report["problems"])])
 
 
-def _format_figures(figures: OperationStats) -> str:
+def _format_stats(stats: OperationStats) -> str:
     failures = ", ".join(
         f"{count} got {cause}" if cause == NO_RESPONSE else f"{count} failed with {cause}"
-        for cause, count in figures.failures.items()
+        for cause, count in stats.failures.items()
     )
-    return f"{figures.requests}, {failures or 'none failed'}, longest gap {figures.longest_gap_seconds:.2f} s"
+    return f"{stats.requests}, {failures or 'none failed'}, longest gap {stats.longest_gap_seconds:.2f} s"

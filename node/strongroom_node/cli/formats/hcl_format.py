@@ -12,7 +12,7 @@ from strongroom_node.hcl import HCLError, Limits, ListValue, Literal, Value, par
 from strongroom_node.hcl.lexer import Lexer
 
 _BOM: Final = "\ufeff"
-_BETWEEN: Final = re.compile(r"(?P<newline>\n)|(?P<comment>#[^\n]*|//[^\n]*|/\*.*?\*/)", re.DOTALL)
+_TRIVIA: Final = re.compile(r"(?P<newline>\n)|(?P<comment>#[^\n]*|//[^\n]*|/\*.*?\*/)", re.DOTALL)
 
 
 class FormatFailed(Exception):
@@ -27,10 +27,10 @@ def format_hcl(source: str) -> str:
             return "\n".join(_format_json(tree)) + "\n"
         lines = _Printer(list(_scan_tokens(source.removeprefix(_BOM)))).format_body(0)
         formatted = "\n".join(lines).strip("\n") + "\n" if lines else ""
-        is_same = to_plain(parse(formatted)) == to_plain(tree)
+        is_equivalent = to_plain(parse(formatted)) == to_plain(tree)
     except HCLError as error:
         raise FormatFailed(str(error)) from error
-    if not is_same:
+    if not is_equivalent:
         raise FormatFailed("formatting would change its meaning")
     return formatted
 
@@ -39,7 +39,7 @@ def _format_json(value: Value, indent: str = "") -> list[str]:
     """Format JSON with one item per line, preserving duplicate names."""
     if isinstance(value, Literal):
         return [write_json(value.value) if isinstance(value.value, str) else value.text]
-    inner = indent + "  "
+    inner_indent = indent + "  "
     if isinstance(value, ListValue):
         pairs = [("", item) for item in value.items]
     else:
@@ -49,8 +49,8 @@ def _format_json(value: Value, indent: str = "") -> list[str]:
         return [opening + closing]
     lines = [opening]
     for index, (key, item) in enumerate(pairs):
-        first, *rest = _format_json(item, inner)
-        lines += [f"{inner}{key}{first}", *rest]
+        first, *rest = _format_json(item, inner_indent)
+        lines += [f"{inner_indent}{key}{first}", *rest]
         lines[-1] += "," if index < len(pairs) - 1 else ""
     return [*lines, indent + closing]
 
@@ -63,16 +63,16 @@ class _Token(NamedTuple):
 def _scan_tokens(text: str) -> Iterator[_Token]:
     """Yield the lexer's tokens verbatim, along with the comments and newlines between them."""
     lexer = Lexer(text, Limits())
-    text, at = lexer.source.text, 0
+    text, offset = lexer.source.text, 0
     while True:
         is_end = lexer.next() == "EOF"
         start = len(text) if is_end else lexer.at
-        for match in _BETWEEN.finditer(text, at, start):
+        for match in _TRIVIA.finditer(text, offset, start):
             yield _Token(match.lastgroup or "", match.group())
         if is_end:
             return
-        at = lexer.end
-        yield _Token("token", text[start:at])
+        offset = lexer.end
+        yield _Token("token", text[start:offset])
 
 
 class _Attribute(NamedTuple):
@@ -188,9 +188,9 @@ class _Printer:
 
     def _format_block(self, depth: int) -> list[str]:
         """Format a block whose opening brace has been consumed. The first line is not indented."""
-        inner = self.format_body(depth + 1)
+        body_lines = self.format_body(depth + 1)
         self._position += 1
-        return ["{", *inner, "  " * depth + "}"] if inner else ["{}"]
+        return ["{", *body_lines, "  " * depth + "}"] if body_lines else ["{}"]
 
     def _format_value(self, text: str, depth: int) -> list[str]:
         if text == "[":

@@ -48,13 +48,13 @@ def fit_table(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) 
     if _measure_width(full_table) <= width:
         return full_table
     before = [max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)]
-    room = max(width - sum(before) - len(GAP) * len(before), 1)
+    last_width = max(width - sum(before) - len(GAP) * len(before), 1)
     lines: list[Sequence[str]] = []
-    for *others, last in rows:
-        first, *rest = wrap_text(last, 0, room).split("\n")
-        lines += [[*others, first], *([*[BLANK] * len(others), line] for line in rest)]
+    for *leading_cells, last in rows:
+        first, *rest = wrap_text(last, 0, last_width).split("\n")
+        lines += [[*leading_cells, first], *([*[BLANK] * len(leading_cells), line] for line in rest)]
     wrapped = format_table(header, lines).replace(BLANK, " ")
-    if room >= LAST_WIDTH_MIN and _measure_width(wrapped) <= width:
+    if last_width >= LAST_WIDTH_MIN and _measure_width(wrapped) <= width:
         return wrapped
     return "\n\n".join(align_columns(list(zip(header, row, strict=True))) for row in rows)
 
@@ -70,9 +70,9 @@ def format_key_value_table(rows: Sequence[tuple[str, str]]) -> str:
 
 def format_banner(title: str, width: int) -> str:
     """Center a title between equals signs, about `width` characters wide, with at least two signs on each side."""
-    signs = max(width - len(title) - 2, 4)
-    marks = "=" * ((signs + 1) // 2)
-    return f"{marks} {title} {marks}"
+    sign_count = max(width - len(title) - 2, 4)
+    rule = "=" * ((sign_count + 1) // 2)
+    return f"{rule} {title} {rule}"
 
 
 def format_map_banner(title: str, names: Iterable[str]) -> str:

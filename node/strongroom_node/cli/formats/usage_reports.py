@@ -24,14 +24,16 @@ def read_period(context: Context) -> dict[str, Any]:
     return {"since": context.flags.get_int("since") // SECOND, "limit": context.flags.get_int("limit")}
 
 
-def fetch_report(context: Context, doing: str, method: str, path: str, fields: dict[str, Any]) -> dict[str, Any]:
+def fetch_report(context: Context, error_prefix: str, method: str, path: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Request a report, print its warnings to standard error, and return its data."""
     with ProgressLine(context.streams.stderr) as progress:
         progress.show_wait("The server is preparing the report")
         if method == "GET":
-            response = context.call(doing, method, path, query={name: str(value) for name, value in fields.items()})
+            response = context.call(
+                error_prefix, method, path, query={name: str(value) for name, value in fields.items()}
+            )
         else:
-            response = context.call(doing, method, path, fields)
+            response = context.call(error_prefix, method, path, fields)
     print_report_warnings(context, response)
     return response.data()
 
@@ -51,9 +53,9 @@ def format_owner_name(owner: dict[str, Any]) -> str:
     return escape_controls(owner["name"] + entity)
 
 
-def format_time(time: str | None, absent: str = "never") -> str:
+def format_time(time: str | None, default: str = "never") -> str:
     """Format an RFC 3339 time to the second."""
-    return f"{time[:19]}Z" if time else absent
+    return f"{time[:19]}Z" if time else default
 
 
 def format_period(data: dict[str, Any]) -> str:

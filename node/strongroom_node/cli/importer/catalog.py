@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 
 class SettingSpec(NamedTuple):
-    """A configuration path, or with a trailing slash a folder of roles, relative to the mount.
+    """A configuration path, or with a trailing slash a directory of roles, relative to the mount.
 
     `secret` names a field that the source does not return. It is needed if the field `secret_if` is set, or always if
     that is empty. With `is_manual`, the target needs it in every write, so the setting is then left to the operator.
@@ -117,4 +117,4 @@ SYSTEM_LISTINGS: Final = {
     "identity/oidc/role/": "identity token role: its signing key is not returned, so create both again",
     "identity/oidc/client/": "OIDC client: its secret and signing key cannot be set, so create it again",
 }
-"""Folders that not every source has."""
+"""Directories that not every source has."""

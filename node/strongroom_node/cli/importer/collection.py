@@ -38,9 +38,9 @@ def drop_empty(document: Body) -> Body:
 
 
 class Collection:
-    """The items in one folder of the API. By default an item is read from a path and written back to it.
+    """The items under one prefix of the API. By default an item is read from a path and written back to it.
 
-    `kind` names the items in reports, and `location` their mount or folder. `key` identifies the collection in the
+    `kind` names the items in reports, and `location` their mount or prefix. `key` identifies the collection in the
     state file.
     """
 
@@ -50,18 +50,18 @@ class Collection:
     lists_absent_items = False
     """Whether it is normal that `read` returns None for a name from `list_names`."""
 
-    def __init__(self, migration: Migration, kind: str, folder: str, key: str = "") -> None:
+    def __init__(self, migration: Migration, kind: str, prefix: str, key: str = "") -> None:
         self.migration = migration
         self.kind = kind
-        self.folder = folder
-        self.location = folder or kind
-        self.key = key or folder
+        self.prefix = prefix
+        self.location = prefix or kind
+        self.key = key or prefix
         self.is_target_missing = False
         """Whether the mount does not exist on the target yet, as in a plan."""
 
     def locate(self, name: str) -> str:
         """Return an item's path in reports."""
-        return self.folder + name
+        return self.prefix + name
 
     def omit(self, name: str, reason: str) -> None:
         """Report a part of an item that cannot be imported."""
@@ -69,11 +69,11 @@ class Collection:
 
     async def list_names(self) -> list[str]:
         """Return the names of the source's items."""
-        return await self.migration.source.list_tree(self.folder)
+        return await self.migration.source.list_tree(self.prefix)
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read an item from either server. The result changes whenever the item does."""
-        return await server.read(self.folder + name)
+        return await server.read(self.prefix + name)
 
     async def project(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Return what the target should hold and what it holds, in a form that is equal if nothing is to be done."""
@@ -86,13 +86,13 @@ class Collection:
         """Return whether the target's item is an unedited built-in, which may be replaced."""
         return False
 
-    async def write(self, name: str, source: Body, _target: Body | None, _intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, _target: Body | None, _record_intent: RecordIntent) -> None:
         """Make the target's item equal to the source's."""
-        await self.migration.target.write(self.folder + name, source)
+        await self.migration.target.write(self.prefix + name, source)
 
     async def delete(self, name: str) -> None:
         """Delete the target's item."""
-        await self.migration.target.delete(self.folder + name)
+        await self.migration.target.delete(self.prefix + name)
 
     async def read_values(self, _server: ReadOnlyServer, _name: str, _source: Body) -> Any:
         """Read the secret values that `read` leaves out, for the final comparison."""

@@ -11,7 +11,7 @@ class Status(StrEnum):
     CREATE = "create"
     UPDATE = "update"
     DELETE = "delete"
-    KEPT = "kept"  # changed only on the target
+    TARGET_CHANGED = "kept"  # changed only on the target
     DIFFERENT = "different"  # copied, but the target does not return what the source does
     CONFLICT = "conflict"
     FAILED = "failed"
@@ -37,22 +37,22 @@ class Baseline(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """The current fingerprints of an item. `wanted` and `actual` cover only the parts that the import copies."""
+    """The current fingerprints of an item. `desired` and `actual` cover only the parts that the import copies."""
 
     source: str
     target: str
-    wanted: str
+    desired: str
     actual: str
 
 
 def decide(baseline: Baseline, current: Observation) -> Status:
     """Choose what to do with an item. The target is changed only if it is as the import left it."""
-    if current.wanted == current.actual:
+    if current.desired == current.actual:
         return Status.EQUAL
     if current.target != baseline.target and current.actual not in baseline.pending:
         if current.source != baseline.source:
             return Status.CONFLICT
-        return Status.DIFFERENT if baseline.target == UNCLAIMED else Status.KEPT
+        return Status.DIFFERENT if baseline.target == UNCLAIMED else Status.TARGET_CHANGED
     if not current.source:
         return Status.DELETE
     return Status.UPDATE if current.target else Status.CREATE

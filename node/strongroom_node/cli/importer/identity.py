@@ -14,7 +14,7 @@ class _IdentityCollection(Collection):
     """Items whose names are the source's IDs."""
 
     def _build_path(self, server: ReadOnlyServer, name: str) -> str:
-        return self.folder + (name if server is self.migration.source else _strip_namespace(name))
+        return self.prefix + (name if server is self.migration.source else _strip_namespace(name))
 
 
 class IdentityRecords(_IdentityCollection):
@@ -56,7 +56,7 @@ class IdentityRecords(_IdentityCollection):
                 self.omit(name, f"the alias on {alias['mount_accessor']}: that auth method is not imported")
         return drop_empty({**source, "aliases": aliases}), target
 
-    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Create or replace the record under its ID."""
         desired, _ = await self.project(name, source, target)
         await self.migration.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", desired)
@@ -76,7 +76,7 @@ class GroupMembers(_IdentityCollection):
 
     def locate(self, name: str) -> str:
         """Return a path that differs from the group's."""
-        return f"{self.folder}{name} (members)"
+        return f"{self.prefix}{name} (members)"
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the members. Those of an external group are left out, because each login sets them."""
@@ -87,11 +87,11 @@ class GroupMembers(_IdentityCollection):
         members = {field: sorted(map(_strip_namespace, group.get(field) or ())) for field in fields}
         return members if any(members.values()) else None
 
-    async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Replace the members."""
-        await super().write(_strip_namespace(name), source, target, intend)
+        await super().write(_strip_namespace(name), source, target, record_intent)
 
     async def delete(self, name: str) -> None:
         """Remove all members."""
         members = await self.read(self.migration.target, name)
-        await self.migration.target.write(self.folder + _strip_namespace(name), {field: [] for field in members or ()})
+        await self.migration.target.write(self.prefix + _strip_namespace(name), {field: [] for field in members or ()})

@@ -29,12 +29,12 @@ def parse_micros(text: str | None) -> int:
 
 def parse_history(metadata: Body) -> Body:
     """Convert a metadata response to the history that `sys/import/secret` takes. A gap becomes a destroyed version."""
-    current, listed = metadata["current_version"], metadata.get("versions") or {}
-    first = min(map(int, listed), default=current + 1)
+    current, version_metadata = metadata["current_version"], metadata.get("versions") or {}
+    first = min(map(int, version_metadata), default=current + 1)
     if current - first >= VERSIONS_MAX:
         raise ItemFailed(f"the secret has more than {VERSIONS_MAX} versions")
     gap = {"created_time": metadata["created_time"], "destroyed": True}
-    versions = (listed.get(str(number), gap) for number in range(first, current + 1))
+    versions = (version_metadata.get(str(number), gap) for number in range(first, current + 1))
     return {
         "created": parse_micros(metadata["created_time"]),
         "updated": parse_micros(metadata["updated_time"]),
@@ -70,7 +70,7 @@ def _is_deleted(version: Body, now: int) -> bool:
     return bool(0 < version["deleted"] <= now)
 
 
-def build_wanted_history(source: Body, target: Body | None, now: int) -> Body:
+def build_desired_history(source: Body, target: Body | None, now: int) -> Body:
     """Return the source's history as the target can hold it.
 
     The source does not return the data of a deleted version. Unless the target has it from an earlier round, the
@@ -99,12 +99,12 @@ class UnversionedSecrets(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read a secret."""
-        data = await server.read(self.folder + name)
+        data = await server.read(self.prefix + name)
         return None if data is None else {"data": data}
 
-    async def write(self, name: str, source: Body, _target: Body | None, _intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, _target: Body | None, _record_intent: RecordIntent) -> None:
         """Replace the secret."""
-        await self.migration.target.write(self.folder + name, source["data"])
+        await self.migration.target.write(self.prefix + name, source["data"])
 
 
 class VersionedSecrets(UnversionedSecrets):
@@ -123,7 +123,7 @@ class VersionedSecrets(UnversionedSecrets):
         """Return the source's names, and note whether the target's mount is empty, which saves a read for each."""
         names = await super().list_names()
         with suppress(ItemFailed):
-            if names and not self.is_target_missing and not await self.migration.target.list_names(self.folder):
+            if names and not self.is_target_missing and not await self.migration.target.list_names(self.prefix):
                 self._absent_on_target = set(names)
         return names
 
@@ -151,16 +151,18 @@ class VersionedSecrets(UnversionedSecrets):
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Return the histories, and report the versions whose data is out of reach."""
         actual = None if target is None else target["history"]
-        desired = build_wanted_history(source["history"], actual, _get_time())
+        desired = build_desired_history(source["history"], actual, _get_time())
         versions = index_versions(source["history"])
-        if lost := [str(number) for number, version in index_versions(desired).items() if version != versions[number]]:
-            self.omit(name, f"data of deleted versions ({', '.join(lost)}): undelete on the source to copy it")
+        if lost_versions := [
+            str(number) for number, version in index_versions(desired).items() if version != versions[number]
+        ]:
+            self.omit(name, f"data of deleted versions ({', '.join(lost_versions)}): undelete on the source to copy it")
         return desired, actual
 
-    async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Send the history with the data that the target lacks. A large one grows over several requests."""
         actual = None if target is None else target["history"]
-        desired, stored = build_wanted_history(source["history"], actual, _get_time()), index_versions(actual)
+        desired, stored = build_desired_history(source["history"], actual, _get_time()), index_versions(actual)
         cas = "" if target is None else target["cas"]
         versions: list[Body] = []
         size = 0
@@ -170,17 +172,19 @@ class VersionedSecrets(UnversionedSecrets):
                 continue
             if size > REQUEST_DATA_BYTES_MAX:
                 part = {**desired, "current": number - 1, "versions": desired["versions"][: len(versions)]}
-                cas, size = await self._write_part(name, part, versions, cas, intend), 0
+                cas, size = await self._write_part(name, part, versions, cas, record_intent), 0
                 versions, stored = list(part["versions"]), {}
             text = await self._read_version(name, number, version)
             versions.append({**version, "data": text})
             size += len(text.encode(errors="replace"))
-        intend(desired)
+        record_intent(desired)
         await self._send_history(name, {**desired, "versions": versions}, cas)
 
-    async def _write_part(self, name: str, part: Body, versions: list[Body], cas: str, intend: RecordIntent) -> str:
+    async def _write_part(
+        self, name: str, part: Body, versions: list[Body], cas: str, record_intent: RecordIntent
+    ) -> str:
         """Write the first versions of a history, and return the digest for the next request."""
-        intend(part)
+        record_intent(part)
         await self._send_history(name, {**part, "versions": versions}, cas)
         target = await self.read(self.migration.target, name)
         if target is None or target["history"] != part:

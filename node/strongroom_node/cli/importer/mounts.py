@@ -98,7 +98,7 @@ class Mounts(Collection):
         """Return whether this is the token auth method without tuning."""
         return name == TOKEN_PATH and target.keys() <= {"type", "description"}
 
-    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Enable or tune the mount."""
         server, entry = self.migration.target, self._source_table[name]
         tuning = {field: value for field, value in source.items() if field != "type"}

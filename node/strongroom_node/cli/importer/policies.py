@@ -28,7 +28,7 @@ class PasswordPolicies(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the policy's text."""
-        response = await server.read(self.folder + name)
+        response = await server.read(self.prefix + name)
         if response and response.get("expiration"):
             raise NotImportable("the policy expires, and would not on the target")
         return None if response is None else {"policy": response["policy"]}
@@ -71,6 +71,6 @@ class ACLPolicies(PasswordPolicies):
         """Return whether this is the default policy as the target created it."""
         return name == "default" and target["policy"] == self.migration.support["default_policy"]
 
-    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Write the translated text."""
-        await self.migration.target.write(self.folder + name, (await self.project(name, source, target))[0])
+        await self.migration.target.write(self.prefix + name, (await self.project(name, source, target))[0])

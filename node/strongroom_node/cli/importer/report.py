@@ -104,14 +104,14 @@ def _summarize_entries(section: str, entries: list[Body]) -> list[str]:
     for entry in entries:
         groups.setdefault(_describe_group(section, entry), []).append(entry["path"])
     # What cannot be imported is never cut off: it has few distinct reasons, and the exit code does not reflect it.
-    shown = sorted(groups, key=_rank_omission) if section == "omitted" else list(groups)[:SUMMARY_LINES_MAX]
+    listed_groups = sorted(groups, key=_rank_omission) if section == "omitted" else list(groups)[:SUMMARY_LINES_MAX]
     lines = []
-    for text in shown:
+    for text in listed_groups:
         paths = groups[text]
         examples = ", ".join(paths[:SUMMARY_PATHS_MAX]) + (", ..." if len(paths) > SUMMARY_PATHS_MAX else "")
         lines.append(f"{len(paths):9,}  {text}  [{examples}]")
-    if rest := len(entries) - sum(len(groups[text]) for text in shown):
-        lines.append(f"{rest:9,}  more, in the full report")
+    if omitted_count := len(entries) - sum(len(groups[text]) for text in listed_groups):
+        lines.append(f"{omitted_count:9,}  more, in the full report")
     return lines
 
 

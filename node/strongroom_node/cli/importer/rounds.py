@@ -34,17 +34,19 @@ class Outcome(NamedTuple):
     location: str = ""
 
 
-class _Reading(NamedTuple):
+class _ItemState(NamedTuple):
     source: Body | None
     target: Body | None
-    wanted: Body | None
+    desired: Body | None
     actual: Body | None
 
     def describe_difference(self) -> str:
         """Name the fields that differ. A KV v1 secret is one field, so that its keys stay secret."""
-        if self.wanted is None or self.actual is None:
-            return f"deleted on the {'source' if self.wanted is None else 'target'}"
-        names = sorted(name for name in {*self.wanted, *self.actual} if self.wanted.get(name) != self.actual.get(name))
+        if self.desired is None or self.actual is None:
+            return f"deleted on the {'source' if self.desired is None else 'target'}"
+        names = sorted(
+            name for name in {*self.desired, *self.actual} if self.desired.get(name) != self.actual.get(name)
+        )
         return f"differs in {', '.join(names) or 'notation'}"
 
 
@@ -55,27 +57,27 @@ def _check_name(name: str) -> None:
         raise ItemFailed("the source does not list this folder; check the policy of its token")
 
 
-def _check_importable(collection: Collection, name: str, reading: _Reading, *, is_outdated: bool) -> None:
+def _check_importable(collection: Collection, name: str, item_state: _ItemState, *, is_outdated: bool) -> None:
     """Raise if an item must not be written. `is_outdated` means that the target has the import's earlier copy."""
     try:
-        if reading.source is not None:
-            collection.check_importable(name, reading.source, reading.target)
+        if item_state.source is not None:
+            collection.check_importable(name, item_state.source, item_state.target)
     except NotImportable as error:
         if is_outdated and collection.grants_access:
             raise ItemFailed(f"the target keeps an earlier copy, which may allow more; {error}") from error
         raise
 
 
-def _describe_status(status: Status, reading: _Reading, *, is_recorded: bool) -> str:
+def _describe_status(status: Status, item_state: _ItemState, *, is_recorded: bool) -> str:
     """Say why an item that differs is not written."""
-    if status is Status.KEPT and reading.actual is None:
-        return reading.describe_difference()
+    if status is Status.TARGET_CHANGED and item_state.actual is None:
+        return item_state.describe_difference()
     causes = {
-        Status.KEPT: "changed on the target",
+        Status.TARGET_CHANGED: "changed on the target",
         Status.DIFFERENT: "the target did not store it unchanged",
         Status.CONFLICT: "changed on both sides" if is_recorded else "already exists on the target",
     }
-    return f"{causes[status]}: {reading.describe_difference()}"
+    return f"{causes[status]}: {item_state.describe_difference()}"
 
 
 class Round:
@@ -89,7 +91,7 @@ class Round:
         self._progress = progress
         self._removed: list[tuple[Collection, list[str]]] = []
         self._unlisted: set[str] = set()
-        self._unreturned: dict[Collection, set[str]] = {}
+        self._missing_names: dict[Collection, set[str]] = {}
         self._failed: list[tuple[Collection, str]] = []
 
     async def visit(self, collections: Sequence[Collection]) -> None:
@@ -101,12 +103,12 @@ class Round:
                 listings.append((collection, await collection.list_names()))
             except ItemFailed as error:
                 self.outcomes[collection.locate("")] = Outcome(collection.kind, Status.FAILED, str(error))
-        total, done = sum(len(names) for _, names in listings), 0
+        total, visited_count = sum(len(names) for _, names in listings), 0
         for collection, names in listings:
             if names:
                 self.totals[collection.kind] += len(names)
-            await self._visit_items(collection, names, done, total)
-            done += len(names)
+            await self._visit_items(collection, names, visited_count, total)
+            visited_count += len(names)
             self._removed.append((collection, sorted(set(self.state.list_names(collection.key)).difference(names))))
 
     async def finish(self) -> None:
@@ -115,19 +117,19 @@ class Round:
         Deletions come last, because deleting an entity also changes its groups, which would then look edited.
         """
         for collection, names in reversed(self._removed):
-            if unreturned := self._unreturned.get(collection):  # these may have been deleted after the listing
+            if missing_names := self._missing_names.get(collection):  # these may have been deleted after the listing
                 with suppress(ItemFailed):
-                    names.extend(unreturned.difference(await collection.list_names()))
+                    names.extend(missing_names.difference(await collection.list_names()))
             self._unlisted.update(map(collection.locate, names))
             await self._visit_items(collection, names, 0, len(names))
         if self.mode is Mode.COPY:
             for collection, name in list(self._failed):
                 await self._visit_item(collection, name)
 
-    async def _visit_items(self, collection: Collection, names: list[str], done: int, total: int) -> None:
-        remaining = enumerate(names, done)
+    async def _visit_items(self, collection: Collection, names: list[str], visited_count: int, total: int) -> None:
+        remaining = enumerate(names, visited_count)
 
-        async def work() -> None:
+        async def run_worker() -> None:
             for number, name in remaining:
                 self._progress.show_count(f"{self.mode.value} {collection.kind}", number, "items", total)
                 await self._visit_item(collection, name)
@@ -135,13 +137,13 @@ class Round:
         try:
             async with asyncio.TaskGroup() as group:
                 for _ in range(min(CONCURRENCY, len(names))):
-                    group.create_task(work())
+                    group.create_task(run_worker())
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 
     async def _visit_item(self, collection: Collection, name: str) -> None:
         try:
-            if collection.folder:
+            if collection.prefix:
                 _check_name(name)
             status, reason = await self._reconcile(collection, name)
         except NotImportable as error:
@@ -161,57 +163,63 @@ class Round:
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
         source = await collection.read(collection.migration.source, name)
         if source is None and not collection.lists_absent_items and collection.locate(name) not in self._unlisted:
-            self._unreturned.setdefault(collection, set()).add(name)
+            self._missing_names.setdefault(collection, set()).add(name)
             return Status.FAILED, "the source lists this name, but returns nothing for it"
-        reading = await self._read(collection, name, source)
-        current, recorded = self._observe(reading), self.state.get(collection.key, name)
-        if recorded is None and reading.source is None:
+        item_state = await self._read(collection, name, source)
+        current, recorded_baseline = self._observe(item_state), self.state.get(collection.key, name)
+        if recorded_baseline is None and item_state.source is None:
             return Status.EQUAL, ""  # whatever the target has did not come from the source
-        is_default = recorded is None and reading.target is not None and collection.is_default(name, reading.target)
-        baseline = recorded or Baseline(target=current.target if is_default else "")
+        is_default = (
+            recorded_baseline is None
+            and item_state.target is not None
+            and collection.is_default(name, item_state.target)
+        )
+        baseline = recorded_baseline or Baseline(target=current.target if is_default else "")
         status = decide(baseline, current)
         if status is Status.EQUAL:
             self._settle(collection, name, current)
-            return await self._compare_values(collection, name, reading.source)
-        _check_importable(collection, name, reading, is_outdated=recorded is not None and status is Status.UPDATE)
+            return await self._compare_values(collection, name, item_state.source)
+        _check_importable(
+            collection, name, item_state, is_outdated=recorded_baseline is not None and status is Status.UPDATE
+        )
         if status is Status.DELETE and not collection.can_delete:
-            return Status.KEPT, "deleted on the source; the import never deletes these"
+            return Status.TARGET_CHANGED, "deleted on the source; the import never deletes these"
         if status not in CHANGES:
-            return status, _describe_status(status, reading, is_recorded=recorded is not None)
+            return status, _describe_status(status, item_state, is_recorded=recorded_baseline is not None)
         if self.mode is Mode.COPY:
-            await self._copy(collection, name, reading, baseline._replace(target=current.target))
+            await self._copy(collection, name, item_state, baseline._replace(target=current.target))
         return status, ""
 
-    async def _copy(self, collection: Collection, name: str, reading: _Reading, baseline: Baseline) -> None:
+    async def _copy(self, collection: Collection, name: str, item_state: _ItemState, baseline: Baseline) -> None:
         """Record the intent, write, and record the result. A resumed import thus recognizes its own write."""
 
-        def intend(document: Body | None) -> None:
+        def record_intent(document: Body | None) -> None:
             nonlocal baseline
             if (fingerprint := self.state.fingerprint(document)) not in baseline.pending:
                 baseline = baseline._replace(pending=(*baseline.pending, fingerprint))
             self.state.put(collection.key, name, baseline)
 
         baseline = baseline._replace(source=UNCLAIMED, pending=())  # so that a failed write is retried
-        intend(reading.wanted)
-        if reading.source is None:
+        record_intent(item_state.desired)
+        if item_state.source is None:
             await collection.delete(name)
         else:
-            await collection.write(name, reading.source, reading.target, intend)
-        result = self._observe(await self._read(collection, name, reading.source))
-        if result.wanted == result.actual:
+            await collection.write(name, item_state.source, item_state.target, record_intent)
+        result = self._observe(await self._read(collection, name, item_state.source))
+        if result.desired == result.actual:
             self._settle(collection, name, result)
         else:
             # A client may have written in between, so the import must not claim what it has just read.
             self.state.put(collection.key, name, Baseline(result.source, UNCLAIMED))
 
-    async def _read(self, collection: Collection, name: str, source: Body | None) -> _Reading:
+    async def _read(self, collection: Collection, name: str, source: Body | None) -> _ItemState:
         target = None if collection.is_target_missing else await collection.read(collection.migration.target, name)
         if source is None:
-            return _Reading(None, target, None, target)
-        return _Reading(source, target, *await collection.project(name, source, target))
+            return _ItemState(None, target, None, target)
+        return _ItemState(source, target, *await collection.project(name, source, target))
 
-    def _observe(self, reading: _Reading) -> Observation:
-        return Observation(*map(self.state.fingerprint, reading))
+    def _observe(self, item_state: _ItemState) -> Observation:
+        return Observation(*map(self.state.fingerprint, item_state))
 
     def _settle(self, collection: Collection, name: str, current: Observation) -> None:
         self.state.put(collection.key, name, Baseline(current.source, current.target) if current.source else None)

@@ -101,29 +101,29 @@ class ReadOnlyServer:
             raise ItemFailed(f"the {self.role}'s response has no object as its data")
         return data
 
-    async def list_names(self, folder: str) -> list[str]:
-        """Return the names in a folder. Raises ItemFailed or ImportFailed."""
-        data = await self.read(folder, {"list": "true"})
+    async def list_names(self, prefix: str) -> list[str]:
+        """Return the names under a prefix. Raises ItemFailed or ImportFailed."""
+        data = await self.read(prefix, {"list": "true"})
         return [str(name) for name in (data or {}).get("keys") or ()]
 
     async def list_tree(self, root: str) -> list[str]:
-        """Return the names at any depth below a folder, and those of the subfolders that cannot be listed."""
+        """Return the names at any depth below a prefix, and those of the subdirectories that cannot be listed."""
         names: list[str] = []
-        folders = [""]
-        while folders:
-            batch, folders = folders[-CONCURRENCY:], folders[:-CONCURRENCY]
-            requests = (self.list_names(root + folder) for folder in batch)
-            for folder, listed in zip(batch, await asyncio.gather(*requests, return_exceptions=True), strict=True):
-                if isinstance(listed, ItemFailed) and folder:
-                    names.append(folder)
-                elif isinstance(listed, BaseException):
-                    raise listed
+        prefixes = [""]
+        while prefixes:
+            batch, prefixes = prefixes[-CONCURRENCY:], prefixes[:-CONCURRENCY]
+            requests = (self.list_names(root + prefix) for prefix in batch)
+            for prefix, listing in zip(batch, await asyncio.gather(*requests, return_exceptions=True), strict=True):
+                if isinstance(listing, ItemFailed) and prefix:
+                    names.append(prefix)
+                elif isinstance(listing, BaseException):
+                    raise listing
                 else:
-                    for name in listed:
+                    for name in listing:
                         if name.strip("/"):
-                            (folders if name.endswith("/") else names).append(folder + name)
+                            (prefixes if name.endswith("/") else names).append(prefix + name)
                         else:  # an empty segment, as in `a//b`: a request would address another path
-                            names.append(folder + "/")
+                            names.append(prefix + "/")
         return sorted(set(names))
 
     def _adapt_hints(self, message: str) -> str:

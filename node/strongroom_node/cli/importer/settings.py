@@ -59,7 +59,7 @@ def encode_value(value: Any, field_type: str, stored: Any) -> Any:
 
 
 class Settings(Collection):
-    """One configuration, or the roles or users in a folder. Only the fields that the target declares are copied.
+    """One configuration, or the roles or users under a prefix. Only the fields that the target declares are copied.
 
     With `is_mount_new`, the import has enabled the mount, so a configuration that it has never seen is a default.
     """
@@ -74,7 +74,7 @@ class Settings(Collection):
         self.can_delete = not self._is_single
 
     async def list_names(self) -> list[str]:
-        """Return the names in the folder, or one empty name for a configuration that exists."""
+        """Return the names under the prefix, or one empty name for a configuration that exists."""
         if not self._is_single:
             return await self.migration.source.list_tree(self._mount + (self._spec.list_path or self._spec.path))
         return [] if await self.read(self.migration.source, "") is None else [""]
@@ -94,14 +94,14 @@ class Settings(Collection):
         return dict(self._spec.absent_means) | document
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
-        return await server.read(self.folder + name)
+        return await server.read(self.prefix + name)
 
     def _needs_secret(self, source: Body) -> bool:
         return bool(self._spec.secret and (not self._spec.secret_if or source.get(self._spec.secret_if)))
 
     async def _load_fields(self, name: str) -> dict[str, str]:
         if self._fields is None:
-            response = await self.migration.target.read(f"sys/import/fields/{self.folder}{name}")
+            response = await self.migration.target.read(f"sys/import/fields/{self.prefix}{name}")
             if response is None:
                 raise ItemFailed("the target does not have this path, or does not accept this name")
             self._fields = response["fields"]
@@ -140,13 +140,13 @@ class Settings(Collection):
         """Return whether a configuration has never been written."""
         return self._is_single and (self._is_mount_new or not any(value and value != "0s" for value in target.values()))
 
-    async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Write the fields. If a new item got a default for a field that is empty on the source, clear it."""
         await self._write_fields(name, source, target)
         if target is None and (created := await self.read(self.migration.target, name)) is not None:
             desired, actual = await self.project(name, source, created)
             if actual and actual.keys() - desired.keys():
-                intend(actual)
+                record_intent(actual)
                 await self._write_fields(name, source, created)
 
     async def _write_fields(self, name: str, source: Body, target: Body | None) -> None:
@@ -156,7 +156,7 @@ class Settings(Collection):
             stored = (target or {}).get(field)
             if value or isinstance(value, int) or stored:
                 body[field] = encode_value(value, fields[field], stored)
-        await self.migration.target.write(self.folder + name, self._complete_body(body, source, target))
+        await self.migration.target.write(self.prefix + name, self._complete_body(body, source, target))
 
     def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
         return body
@@ -166,8 +166,8 @@ class AppRoles(Settings):
     """AppRoles, which keep their role IDs."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
-        role = await server.read(self.folder + name)
-        return role and {**role, **(await server.read(f"{self.folder}{name}/role-id") or {})}
+        role = await server.read(self.prefix + name)
+        return role and {**role, **(await server.read(f"{self.prefix}{name}/role-id") or {})}
 
     def _complete_body(self, body: Body, _source: Body, target: Body | None) -> Body:
         return (
@@ -179,7 +179,7 @@ class UserpassUsers(Settings):
     """Userpass users. A new one has no password; a password that was set on the target stays."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
-        user = await server.read(self.folder + name)
+        user = await server.read(self.prefix + name)
         if user is not None:
             user.pop("password_set", None)  # setting the password must not count as an edit on the target
         return user
@@ -202,7 +202,7 @@ class LDAPConfig(Settings):
     """An LDAP configuration. Older ones have an empty `userfilter`, which means the default."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
-        config = await server.read(self.folder + name)
+        config = await server.read(self.prefix + name)
         if config is not None and config.get("userfilter") == "":
             config["userfilter"] = "({{.UserAttr}}={{.Username}})"
         return config
@@ -212,7 +212,7 @@ class DatabaseConnections(Settings):
     """Database connections. They are not verified, because they have no password yet."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
-        document = await server.read(self.folder + name)
+        document = await server.read(self.prefix + name)
         if document is None:
             return None
         document |= document.pop("connection_details", None) or {}

@@ -29,16 +29,16 @@ async def run_round(migration: Migration, current: Round) -> None:
     await current.visit([Mounts(migration, source_table, target_table)])
     contents: list[Collection] = []
     for path, entry in sorted(source_table.items()):
-        outcome, counterpart = current.outcomes.get(path), target_table.get(path)
-        is_planned = counterpart is None and outcome is not None and outcome.status is Status.CREATE
+        outcome, target_mount = current.outcomes.get(path), target_table.get(path)
+        is_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
         if path in BUILTIN_PATHS or not (
-            is_planned or (counterpart and identify_type(counterpart) == identify_type(entry))
+            is_planned or (target_mount and identify_type(target_mount) == identify_type(entry))
         ):
             continue
-        migration.accessors[entry["accessor"]] = (counterpart or entry)["accessor"]
+        migration.accessors[entry["accessor"]] = (target_mount or entry)["accessor"]
         if _was_replaced(current.state, path, entry):
             reason = "replaced on the source; the target keeps what was imported from the earlier mount"
-            current.outcomes.setdefault(path, Outcome("mounts", Status.KEPT, reason, is_listed=True))
+            current.outcomes.setdefault(path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed=True))
         is_new = current.state.get(_NEW_MOUNTS, path) is not None
         for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
             collection.is_target_missing = is_planned
@@ -64,7 +64,7 @@ async def run_round(migration: Migration, current: Round) -> None:
 
 
 def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
-    """Return whether the state has items of another mount at this path. A key is a path, an accessor and a folder."""
+    """Return whether the state has items of another mount at this path. A key is a path, an accessor and a prefix."""
     current_prefix = f"{path} {entry['accessor']} "
     return any(key.startswith(f"{path} ") and not key.startswith(current_prefix) for key in state.list_collections())
 

@@ -45,7 +45,7 @@ class TransitKeys(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read a key's settings, and the creation time of each version in seconds."""
-        key = await server.read(self.folder + name)
+        key = await server.read(self.prefix + name)
         if key is None:
             return None
         if server is self.migration.source and key.get("exportable"):
@@ -72,23 +72,23 @@ class TransitKeys(Collection):
         if target is not None and (source["type"] != target["type"] or _have_diverged(source, target)):
             raise ItemFailed("the target has another key of this name, or both sides have rotated it")
 
-    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+    async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Restore the key with all versions that the source exports."""
         created, now = source.get("versions", {}), int(time.time())  # HMAC keys report no times
         exported = await self.read_values(self.migration.source, name, source)
         versions = [{**keys, "created": created.get(number, now)} for number, keys in exported.items()]
         body = {"key": {**source, "versions": versions}, "force": target is not None}
-        await self.migration.target.write(f"sys/import/transit-key/{self.folder.removesuffix('keys/')}{name}", body)
+        await self.migration.target.write(f"sys/import/transit-key/{self.prefix.removesuffix('keys/')}{name}", body)
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
         """Export the keys of each version, by number."""
         kind = "hmac" if source["type"] == "hmac" else "signing" if source.get("supports_signing") else "encryption"
-        keys, hmac_keys = [await self._export(server, each, name) for each in (kind, "hmac")]
+        keys, hmac_keys = [await self._export(server, key_kind, name) for key_kind in (kind, "hmac")]
         numbers = [str(number) for number in range(source["min_decryption_version"], source["latest_version"] + 1)]
         if not all(keys.get(number) and hmac_keys.get(number) for number in numbers):
             raise ItemFailed(f"the {server.role} does not export the private key of every version")
         return {number: {"key": keys[number].strip(), "hmac_key": hmac_keys[number]} for number in numbers}
 
     async def _export(self, server: ReadOnlyServer, kind: str, name: str) -> Body:
-        response = await server.read(f"{self.folder.removesuffix('keys/')}export/{kind}-key/{name}")
+        response = await server.read(f"{self.prefix.removesuffix('keys/')}export/{kind}-key/{name}")
         return dict((response or {}).get("keys") or {})

@@ -111,7 +111,7 @@ class GenerateRoot:
             authority = self._key_store.read_share_plan()
             if authority == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
-            shares = attempt.offer(nonce, share, authority.threshold, is_vouched=is_entitled)
+            shares = attempt.offer(nonce, share, authority.threshold, is_authenticated=is_entitled)
         if shares is None:
             return self._build_response(attempt, len(attempt.shares), "")
         with translate_errors("failed to compute root key: "):

@@ -183,7 +183,7 @@ class Rekey:
             if authority == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             word = "rekey" if self._is_recovery else "generation"
-            shares = progress.offer(nonce, share, authority.threshold, word, is_vouched=is_entitled)
+            shares = progress.offer(nonce, share, authority.threshold, word, is_authenticated=is_entitled)
         if shares is None:
             return self.get_status()
         await self._authenticate(shares, authority.threshold)
@@ -194,7 +194,7 @@ class Rekey:
         with translate_errors():
             check_share(share)
             progress = self._require_started("rekey")
-            shares = progress.offer_verification(nonce, share, is_vouched=is_entitled)
+            shares = progress.offer_verification(nonce, share, is_authenticated=is_entitled)
         if shares is None:
             return self.get_verification_status()
         try:

@@ -11,7 +11,7 @@ from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
-from strongroom_storage.view import Known, StorageView
+from strongroom_storage.view import DecodedRecord, StorageView
 
 PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 """Paths that no operator may mount on, unmount or move."""
@@ -65,7 +65,7 @@ class MountTable:
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
         self._by_accessor: dict[str, Mount] = {}
-        self._known: dict[str, dict[str, Known[Mount]]] = {prefix: {} for prefix in _FOLDERS}
+        self._known: dict[str, dict[str, DecodedRecord[Mount]]] = {prefix: {} for prefix in _FOLDERS}
 
     @property
     def generation(self) -> int:

@@ -12,7 +12,7 @@ import structlog
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX, Transaction
-from strongroom_storage.view import Known, StorageView
+from strongroom_storage.view import DecodedRecord, StorageView
 
 _log = structlog.get_logger("core")
 
@@ -34,7 +34,7 @@ class MountTrash:
     def __init__(self, open_view: Callable[[str], StorageView]) -> None:
         self._open_view = open_view
         self._view = open_view("core/trash/")
-        self._cached: dict[str, Known[TrashedMount]] = {}
+        self._cached: dict[str, DecodedRecord[TrashedMount]] = {}
 
     def list_entries(self) -> list[TrashedMount]:
         """Return all entries, including expired ones, the most recently disabled first."""

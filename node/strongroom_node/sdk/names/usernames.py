@@ -72,7 +72,7 @@ def _find_fields(nodes: Iterable[Node], *, is_dot_rebound: bool) -> Iterator[tup
         if isinstance(node, Block):
             rebinds_dot = node.keyword != "if" and str(node.pipeline) not in {".", "$"}
             yield from _find_fields(node.body, is_dot_rebound=is_dot_rebound or rebinds_dot)
-            yield from _find_fields((node.pipeline, *node.otherwise), is_dot_rebound=is_dot_rebound)
+            yield from _find_fields((node.pipeline, *node.else_body), is_dot_rebound=is_dot_rebound)
         elif isinstance(node, Action):
             yield from _find_fields((node.pipeline,), is_dot_rebound=is_dot_rebound)
         elif isinstance(node, Pipeline):

@@ -26,8 +26,8 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
 """Each check and its success message, keyed by the name that `-skip` takes."""
 
 
-def diagnose(paths: Sequence[str], environ: Mapping[str, str], left_out: Collection[str] = ()) -> list[Finding]:
-    """Run the checks that are not in `left_out`, and return their findings in startup order."""
+def diagnose(paths: Sequence[str], environ: Mapping[str, str], skipped: Collection[str] = ()) -> list[Finding]:
+    """Run the checks that are not in `skipped`, and return their findings in startup order."""
     try:
         plan = load_server_plan(ServerOptions(config_paths=tuple(paths)), environ)
     except ConfigInvalid as error:
@@ -35,7 +35,7 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], left_out: Collect
         return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]
     findings = [warning("configuration", str(notice)) for notice in plan.loaded.notices]
     findings = findings or [Finding("configuration", FindingStatus.SUCCESS, "everything in it has a meaning")]
-    for name, (look, fine) in CHECKS.items():
-        if name not in left_out:
-            findings += list(look(plan.config)) or [Finding(name, FindingStatus.SUCCESS, fine)]
+    for name, (check, success_message) in CHECKS.items():
+        if name not in skipped:
+            findings += list(check(plan.config)) or [Finding(name, FindingStatus.SUCCESS, success_message)]
     return findings

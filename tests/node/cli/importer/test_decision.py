@@ -42,11 +42,11 @@ def test_an_edit_of_the_target_is_never_overwritten(steps):
             before = target
             status, baseline, target = run_round(baseline, source, target, step)
             if before.startswith("t"):
-                assert (target, status in {Status.KEPT, Status.CONFLICT}) == (before, True)
+                assert (target, status in {Status.TARGET_CHANGED, Status.CONFLICT}) == (before, True)
 
 
 def test_an_item_deleted_on_the_target_is_not_created_again():
-    assert decide(Baseline("a", "a"), Observation("a", "", "a", "")) is Status.KEPT
+    assert decide(Baseline("a", "a"), Observation("a", "", "a", "")) is Status.TARGET_CHANGED
     assert decide(Baseline("a", "a"), Observation("b", "", "b", "")) is Status.CONFLICT
 
 

@@ -215,7 +215,7 @@ async def test_cancelled_snapshot_leaves_no_file(node):
         await snapshot_task
     assert list_files(node) == []
     assert node.auto.get_attempt("daily") is None
-    assert not node.store.backend._moments
+    assert not node.store.backend._read_views
 
 
 async def test_consecutive_errors_are_counted_and_reset_by_a_success(node, monkeypatch):

@@ -39,7 +39,7 @@ def list_members(archive: bytes) -> list[str]:
 
 
 def count_read_views(node) -> int:
-    return len(node.store.backend._moments)
+    return len(node.store.backend._read_views)
 
 
 async def test_read_view_is_held_only_while_the_stream_runs(node):

@@ -41,14 +41,16 @@ def _encode(value: Any, special: re.Pattern[str], indent: str, margin: str) -> s
         value = format_value(value)
     if isinstance(value, (Nil, Time)) or not isinstance(value, (list, dict, Struct)):
         return _encode_scalar(value, special)
-    inner = margin + indent
+    inner_indent = margin + indent
     if isinstance(value, list):
-        brackets, parts = "[]", [_encode(item, special, indent, inner) for item in value]
+        brackets, parts = "[]", [_encode(item, special, indent, inner_indent) for item in value]
     else:
         entries = value.fields.items() if isinstance(value, Struct) else sort_items(_name_keys(value))
         brackets, colon = "{}", ": " if indent else ":"
-        parts = [_encode_scalar(key, special) + colon + _encode(item, special, indent, inner) for key, item in entries]
-    return brackets[0] + inner + f",{inner}".join(parts) + margin + brackets[1] if parts else brackets
+        parts = [
+            _encode_scalar(key, special) + colon + _encode(item, special, indent, inner_indent) for key, item in entries
+        ]
+    return brackets[0] + inner_indent + f",{inner_indent}".join(parts) + margin + brackets[1] if parts else brackets
 
 
 def _name_keys(mapping: dict[Any, Any]) -> dict[str, Any]:

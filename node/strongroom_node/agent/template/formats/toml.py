@@ -43,8 +43,10 @@ def _list_entries(table: Any) -> list[tuple[str, Any]]:
     if isinstance(table, AnyMap):
         raise FunctionError("toTOML: toml: cannot encode a map with non-string key type")
     entries = table.fields.items() if isinstance(table, Struct) else sort_items(table)
-    present = [(_encode_key(key), item) for key, item in entries if item is not None and not isinstance(item, Nil)]
-    return sorted(present, key=lambda entry: _is_table(entry[1]) or _is_table_array(entry[1]))
+    encodable_entries = [
+        (_encode_key(key), item) for key, item in entries if item is not None and not isinstance(item, Nil)
+    ]
+    return sorted(encodable_entries, key=lambda entry: _is_table(entry[1]) or _is_table_array(entry[1]))
 
 
 def _encode_table(table: Any, path: tuple[str, ...]) -> Iterator[str]:

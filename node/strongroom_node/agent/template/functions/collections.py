@@ -61,10 +61,10 @@ def _contains_not_all(values: list[Any], collection: Any) -> bool:
     return not _contains_all(values, collection)
 
 
-def _explode_map(flat: dict[str, Any]) -> dict[str, Any]:
+def _explode_map(flat_map: dict[str, Any]) -> dict[str, Any]:
     """Turn keys such as `a/b` into nested maps."""
     root: dict[str, Any] = {}
-    for path, value in sort_items(flat):
+    for path, value in sort_items(flat_map):
         *parents, name = path.split("/", DEPTH_MAX + 1)  # the evaluator rejects a deeper result
         branch = root
         for parent in parents:
@@ -254,8 +254,8 @@ def _drop_duplicates(items: Any) -> list[Any]:
     return list({_build_deep_key(item): item for item in _check_list(items, "find uniq")}.values())
 
 
-def _drop_items(items: Any, *unwanted: Any) -> list[Any]:
-    keys = set(map(_build_deep_key, unwanted))
+def _drop_items(items: Any, *excluded: Any) -> list[Any]:
+    keys = set(map(_build_deep_key, excluded))
     return [item for item in _check_list(items, "find without") if _build_deep_key(item) not in keys]
 
 

@@ -27,13 +27,13 @@ def _find_base64_error(text: str, symbols: str) -> int | None:
     """Return the offset at which Go's decoder fails, if it does. It skips line breaks and requires padding."""
     invalid = re.search(rf"[^A-Za-z0-9\r\n{re.escape(symbols)}]", text)
     end = invalid.start() if invalid else len(text)
-    surplus = (end - text.count("\r", 0, end) - text.count("\n", 0, end)) % 4
+    remainder = (end - text.count("\r", 0, end) - text.count("\n", 0, end)) % 4
     if not invalid:
-        return end - surplus if surplus else None
-    if invalid[0] != "=" or surplus < 2:
+        return end - remainder if remainder else None
+    if invalid[0] != "=" or remainder < 2:
         return end
     rest = text[end + 1 :].lstrip("\r\n")
-    if surplus == 2:
+    if remainder == 2:
         if not rest.startswith("="):
             return len(text) - len(rest) - bool(rest)
         rest = rest[1:].lstrip("\r\n")

@@ -112,8 +112,8 @@ def _build_arithmetic(name: str, operate: Callable[[Any, Any], Any]) -> Function
 def _build_choice(name: str, prefer: Callable[[Any, Any], bool]) -> Function:
     def choose(right: Any, left: Any) -> Any:
         left, right = _check_operand(name, left), _check_operand(name, right)
-        chosen = left if prefer(left, right) else right
-        return chosen if isinstance(chosen, float) else (Unsigned if isinstance(chosen, Unsigned) else Int64)(chosen)
+        result = left if prefer(left, right) else right
+        return result if isinstance(result, float) else (Unsigned if isinstance(result, Unsigned) else Int64)(result)
 
     return choose
 
@@ -198,7 +198,7 @@ def _build_binary(operate: Callable[[int, int], int]) -> Function:
 
 
 def _build_fold(operate: Callable[[int, int], int]) -> Function:
-    return lambda first, *others: reduce(_build_binary(operate), others, _cast_int64(first))
+    return lambda first, *operands: reduce(_build_binary(operate), operands, _cast_int64(first))
 
 
 def _build_decimal_fold(operate: Callable[[Fraction, Fraction], Fraction]) -> Function:
@@ -209,10 +209,10 @@ def _build_decimal_fold(operate: Callable[[Fraction, Fraction], Fraction]) -> Fu
             raise OverflowError
         return operate(left, right)
 
-    def calculate(first: Any, *others: Any) -> float:
+    def calculate(first: Any, *operands: Any) -> float:
         try:
             return float(
-                reduce(operate_within_limit, (Fraction(repr(_cast_float(value))) for value in (first, *others)))
+                reduce(operate_within_limit, (Fraction(repr(_cast_float(value))) for value in (first, *operands)))
             )
         except ZeroDivisionError:
             raise FunctionError("decimal division by 0") from None
@@ -237,8 +237,8 @@ def _increment_float(value: Any) -> Any:
 
 
 def _build_float_choice(choose: Callable[[list[float]], float]) -> Function:
-    def calculate(first: Any, *others: Any) -> float:
-        numbers = [_cast_float(value) for value in (first, *others)]
+    def calculate(first: Any, *operands: Any) -> float:
+        numbers = [_cast_float(value) for value in (first, *operands)]
         return math.nan if any(map(math.isnan, numbers)) else choose(numbers)
 
     return calculate

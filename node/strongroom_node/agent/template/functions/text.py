@@ -22,7 +22,11 @@ _IDENTIFIER_PART: Final = re.compile(r"U+(?=Ul)|U{2,}|Ul*|l+|0+|[_ ]+|\.[._]*|\?
 def _map_case(text: str, convert: Callable[[str], str]) -> str:
     if text.isascii():
         return convert(text)
-    table = {ord(old): new for old in set(text) if len(new := "\ufffd" if is_invalid_byte(old) else convert(old)) == 1}
+    table = {
+        ord(character): mapped_character
+        for character in set(text)
+        if len(mapped_character := "\ufffd" if is_invalid_byte(character) else convert(character)) == 1
+    }
     return text.translate(table)
 
 
@@ -61,9 +65,9 @@ def _join_words(text: str, connector: str) -> str:
     kinds = [".", *(part[0][0].replace(" ", "_") for part in parts), "."]
     words, is_in_number = [], False
     for index, part in enumerate(parts, 1):
-        previous, kind, following = kinds[index - 1 : index + 2]
+        previous, kind, next_kind = kinds[index - 1 : index + 2]
         word = text[part.start() : part.end()]
-        is_attached = (is_in_number and kind in "l0") or (kind == "0" and following != "l")
+        is_attached = (is_in_number and kind in "l0") or (kind == "0" and next_kind != "l")
         if kind not in "_." and previous not in "_." and not is_attached:
             words.append(connector)
         is_in_number = kind == "0" or (is_in_number and kind == "l")

@@ -76,15 +76,15 @@ def _satisfies(version: _Version, operator: str, pattern: str, prerelease: str) 
     def has_prefix(length: int) -> bool:
         return version.numbers[:length] == bound.numbers[:length]
 
-    is_within = order == 0 if count == 3 else has_prefix(count)
+    is_match = order == 0 if count == 3 else has_prefix(count)
     first_nonzero = next((index for index, number in enumerate(bound.numbers, 1) if number), 3)
     return {
-        "=": is_within and order >= 0,
-        "!=": not is_within or (count == 2 and version.prerelease != bound.prerelease) if count else order != 0,
-        ">": order > 0 and not (is_within and count),
+        "=": is_match and order >= 0,
+        "!=": not is_match or (count == 2 and version.prerelease != bound.prerelease) if count else order != 0,
+        ">": order > 0 and not (is_match and count),
         "<": order < 0,
         ">=": order >= 0,
-        "<=": order <= 0 or (is_within if count else has_prefix(2)),
+        "<=": order <= 0 or (is_match if count else has_prefix(2)),
         "~": order >= 0 and has_prefix(0 if count == 3 and not any(bound.numbers) else min(count, 2)),
         "^": order >= 0 and has_prefix(min(first_nonzero, count or 3)),
     }[{"": "=", "=>": ">=", "=<": "<=", "~>": "~"}.get(operator, operator)]

@@ -24,7 +24,9 @@ def _uncapitalize_words(text: str) -> str:
 
 
 def _swap_case(text: str) -> str:
-    return text.translate({ord(each): to_lower(each) if each.isupper() else to_upper(each) for each in set(text)})
+    return text.translate(
+        {ord(character): to_lower(character) if character.isupper() else to_upper(character) for character in set(text)}
+    )
 
 
 def _read_as_latin1(text: str) -> str:

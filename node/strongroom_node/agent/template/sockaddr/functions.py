@@ -20,27 +20,28 @@ _Predicate = Callable[[InterfaceAddress], bool]
 
 _INTERFACE_FLAGS: Final = {**FLAGS, "point-to-point": FLAGS["pointtopoint"], "down": 0}
 _ADDRESS_FLAGS: Final[dict[str, _Predicate]] = {
-    "forwardable": lambda each: not each.is_in_rfc(NOT_FORWARDABLE_RFC),
-    "global unicast": lambda each: (
+    "forwardable": lambda interface: not interface.is_in_rfc(NOT_FORWARDABLE_RFC),
+    "global unicast": lambda interface: (
         not any(
-            getattr(each.address.ip, f"is_{kind}") for kind in ("unspecified", "loopback", "multicast", "link_local")
+            getattr(interface.address.ip, f"is_{kind}")
+            for kind in ("unspecified", "loopback", "multicast", "link_local")
         )
     ),
-    "interface-local multicast": lambda each: _is_in_any(each, "ff01::/16"),
-    "link-local multicast": lambda each: _is_in_any(each, "224.0.0.0/24", "ff02::/16"),
-    "link-local unicast": lambda each: each.address.ip.is_link_local,
-    "loopback": lambda each: each.address.ip.is_loopback,
-    "multicast": lambda each: each.address.ip.is_multicast,
-    "unspecified": lambda each: each.address.ip.is_unspecified,
+    "interface-local multicast": lambda interface: _is_in_any(interface, "ff01::/16"),
+    "link-local multicast": lambda interface: _is_in_any(interface, "224.0.0.0/24", "ff02::/16"),
+    "link-local unicast": lambda interface: interface.address.ip.is_link_local,
+    "loopback": lambda interface: interface.address.ip.is_loopback,
+    "multicast": lambda interface: interface.address.ip.is_multicast,
+    "unspecified": lambda interface: interface.address.ip.is_unspecified,
 }
 _SORT_KEYS: Final[dict[str, Callable[[InterfaceAddress], Any]]] = {
-    "address": lambda each: int(each.address.ip),
-    "default": lambda each: not each.has_default_route,
-    "name": lambda each: each.name,
+    "address": lambda interface: int(interface.address.ip),
+    "default": lambda interface: not interface.has_default_route,
+    "name": lambda interface: interface.name,
     "port": lambda _: 0,
-    "private": lambda each: not each.is_in_rfc(SPECIAL_PURPOSE_RFC),
-    "size": lambda each: each.address.network.prefixlen,
-    "type": lambda each: each.address.version,
+    "private": lambda interface: not interface.is_in_rfc(SPECIAL_PURPOSE_RFC),
+    "size": lambda interface: interface.address.network.prefixlen,
+    "type": lambda interface: interface.address.version,
 }
 
 
@@ -54,7 +55,7 @@ def evaluate_expression(expression: str, addresses: Sequence[InterfaceAddress]) 
     functions: dict[str, Function] = {
         **BUILTINS,
         "GetAllInterfaces": lambda: host,
-        "GetDefaultInterfaces": lambda: _Addresses(each for each in host if each.has_default_route),
+        "GetDefaultInterfaces": lambda: _Addresses(interface for interface in host if interface.has_default_route),
         "GetPrivateInterfaces": lambda: _rank_routable(host, is_private=True),
         "GetPublicInterfaces": lambda: _rank_routable(host, is_private=False),
         "GetPrivateIP": lambda *_ignored: _read_first("address", _rank_routable(host, is_private=True)),
@@ -84,7 +85,7 @@ def _check_addresses(value: Any) -> _Addresses:
 
 
 def _select_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
-    return _filter("rfc", SPECIAL_PURPOSE_RFC, _include("flag", "forwardable", addresses), keeps=is_private)
+    return _filter("rfc", SPECIAL_PURPOSE_RFC, _include("flag", "forwardable", addresses), is_included=is_private)
 
 
 def _rank_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
@@ -107,7 +108,7 @@ def _read_first(attribute: str, value: Any) -> str:
 
 
 def _join(attribute: str, separator: str, addresses: Any) -> str:
-    return separator.join(each.read_attribute(attribute) for each in _check_addresses(addresses))
+    return separator.join(interface.read_attribute(attribute) for interface in _check_addresses(addresses))
 
 
 def _limit(count: int, addresses: Any) -> _Addresses:
@@ -126,32 +127,32 @@ def _drop_repeats(attribute: str, addresses: Any) -> _Addresses:
     name = {"address": "string", "name": "name"}.get(attribute.lower())
     if name is None:
         raise FunctionError('unsupported unique constraint "{}"', attribute)
-    runs = groupby(_check_addresses(addresses), lambda each: each.read_attribute(name))
+    runs = groupby(_check_addresses(addresses), lambda interface: interface.read_attribute(name))
     return _Addresses(next(run) for _, run in runs)
 
 
 def _include(selector: str, values: str, addresses: Any) -> _Addresses:
-    return _filter(selector, values, addresses, keeps=True)
+    return _filter(selector, values, addresses, is_included=True)
 
 
 def _exclude(selector: str, values: str, addresses: Any) -> _Addresses:
-    return _filter(selector, values, addresses, keeps=False)
+    return _filter(selector, values, addresses, is_included=False)
 
 
-def _filter(selector: str, values: str, addresses: Any, *, keeps: bool) -> _Addresses:
+def _filter(selector: str, values: str, addresses: Any, *, is_included: bool) -> _Addresses:
     """Select addresses. As in go-sockaddr, each of several networks, RFCs or types contributes its own selection."""
     predicates = _build_predicates(selector, values)
-    pairs = [(each, predicate) for predicate in predicates for each in _check_addresses(addresses)]
+    pairs = [(interface, predicate) for predicate in predicates for interface in _check_addresses(addresses)]
     if selector.lower() == "type":
-        pairs = [(each, predicate) for each in addresses for predicate in predicates]
-    return _Addresses(each for each, predicate in pairs if predicate(each) == keeps)
+        pairs = [(interface, predicate) for interface in addresses for predicate in predicates]
+    return _Addresses(interface for interface, predicate in pairs if predicate(interface) == is_included)
 
 
 def _build_predicates(selector: str, values: str) -> list[_Predicate]:
     match selector.lower():
         case "address" | "name" | "port" as name:
             regex = Regex(values, Budget())
-            return [lambda each: regex.matches(each.read_attribute("string" if name == "address" else name))]
+            return [lambda interface: regex.matches(interface.read_attribute("string" if name == "address" else name))]
         case "flag" | "flags":
             return [_build_flag_predicate(values)]
         case "network":
@@ -159,7 +160,7 @@ def _build_predicates(selector: str, values: str) -> list[_Predicate]:
         case "rfc" | "rfcs":
             return [partial(InterfaceAddress.is_in_rfc, number=number) for number in values.split("|")]
         case "size" if re.fullmatch("[0-9]{1,3}", values):
-            return [lambda each: each.address.network.prefixlen == int(values)]
+            return [lambda interface: interface.address.network.prefixlen == int(values)]
         case "type" if set(values.lower().split("|")) <= {"ip", "ipv4", "ipv6", "unix"}:
             return [partial(_has_type, name) for name in values.lower().split("|")]
     raise FunctionError('invalid selector "{}" or value "{}"', selector, values)
@@ -187,7 +188,9 @@ def _build_flag_predicate(values: str) -> _Predicate:
         raise FunctionError('unknown interface flag in "{}"', values)
     bits = {_INTERFACE_FLAGS[name] for name in names if name in _INTERFACE_FLAGS}
     predicates = [_ADDRESS_FLAGS[name] for name in names if name in _ADDRESS_FLAGS]
-    return lambda each: (bool(bits) and each.flags & sum(bits) == sum(bits)) or any(test(each) for test in predicates)
+    return lambda interface: (
+        (bool(bits) and interface.flags & sum(bits) == sum(bits)) or any(test(interface) for test in predicates)
+    )
 
 
 def _sort(criteria: str, addresses: Any) -> _Addresses:
@@ -196,11 +199,11 @@ def _sort(criteria: str, addresses: Any) -> _Addresses:
     if not all(re.sub("^[+-]", "", clause) in _SORT_KEYS for clause in clauses):
         raise FunctionError('unknown sort type in "{}"', criteria)
     result = _Addresses()
-    for each in _check_addresses(addresses):
+    for interface in _check_addresses(addresses):
         index = len(result)
-        while index and _precedes(each, result[index - 1], clauses):
+        while index and _precedes(interface, result[index - 1], clauses):
             index -= 1
-        result.insert(index, each)
+        result.insert(index, interface)
     return result
 
 
@@ -222,7 +225,7 @@ def _calculate(operation: str, value: str, addresses: Any) -> _Addresses:
     pattern = {"address": "[+-][0-9]{1,19}", "network": "[+-][0-9]{1,19}", "mask": "[0-9]{1,3}"}.get(name)
     if pattern is None or not re.fullmatch(pattern, value):
         raise FunctionError('invalid math operation "{}" or value "{}"; an offset needs a sign', operation, value)
-    return _Addresses(_move(each, name, int(value)) for each in _check_addresses(addresses))
+    return _Addresses(_move(interface, name, int(value)) for interface in _check_addresses(addresses))
 
 
 def _move(address: InterfaceAddress, operation: str, number: int) -> InterfaceAddress:

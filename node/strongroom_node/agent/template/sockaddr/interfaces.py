@@ -44,7 +44,7 @@ def list_interface_addresses() -> list[InterfaceAddress]:
     finally:
         libc.freeifaddrs(head)
     indexes = {name: index for index, name in socket.if_nameindex()}
-    return sorted(addresses, key=lambda each: indexes.get(each.name, 0))
+    return sorted(addresses, key=lambda interface: indexes.get(interface.name, 0))
 
 
 def _parse_entry(entry: _Entry, family: int, default_name: str) -> InterfaceAddress:
