@@ -85,7 +85,7 @@ def read_data(buffer: bytes | memoryview, offset: int, header: RecordHeader) -> 
 
 
 def classify_record(buffer: bytes, offset: int) -> tuple[RecordState, RecordHeader | None]:
-    """Classify the record at offset `offset`. Bytes beyond the end of `buffer` count as never written."""
+    """Classify the record at `offset`. Bytes beyond the end of `buffer` count as never written."""
     header = decode_header(buffer, offset)
     if header is not None:
         if read_data(buffer, offset, header) is not None:

@@ -67,7 +67,7 @@ def parse_name_index(path: Path) -> int:
 
 
 def zero_segment_tail(path: Path, offset: int, size: int) -> int:
-    """Durably zero a segment from offset `offset` on. Return the file's size, which shrinks if the disk is full."""
+    """Durably zero a segment from `offset` on. Return the file's size, which shrinks if the disk is full."""
     file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
         os.ftruncate(file, offset)

@@ -133,7 +133,9 @@ class RaftCore:
         if not self.may_propose:
             raise ProposalRejected("this node is not the leader")
         if self.lacks_space:
-            where = "on too many nodes of the cluster" if self.space.disk_status is DiskStatus.OK else "on this node"
+            where = (
+                "on too many nodes of the cluster" if self.space.disk_status is DiskStatus.PLENTY else "on this node"
+            )
             raise ProposalDiskFull(f"no space left {where}")
 
     def abandon_proposal(self, index: int) -> None:

@@ -27,7 +27,7 @@ class LeadershipTransfer:
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # A leader that is short of disk space needs a successor with plenty.
-        worst_status = DiskStatus.LOW if self._context.space.disk_status is DiskStatus.OK else DiskStatus.OK
+        worst_status = DiskStatus.LOW if self._context.space.disk_status is DiskStatus.PLENTY else DiskStatus.PLENTY
         eligible = sorted(
             name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_status
         )

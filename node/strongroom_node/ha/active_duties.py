@@ -17,38 +17,39 @@ RETRY_SECONDS: Final = 1.0
 
 
 class ActiveDuties:
-    """Tracks leadership between `start` and `stop`. If `begin` fails, `end` is called and `begin` is retried.
+    """Tracks leadership between `start` and `stop`.
 
-    `end` may be called at any time, and more than once.
+    If `on_start` fails, `on_stop` is called and `on_start` is retried. `on_stop` may be called at any time, and more
+    than once.
     """
 
     def __init__(
-        self, log: OrderedLog, begin: Callable[[], Awaitable[None]], end: Callable[[], Awaitable[None]]
+        self, log: OrderedLog, on_start: Callable[[], Awaitable[None]], on_stop: Callable[[], Awaitable[None]]
     ) -> None:
         self.is_on_duty = False
-        self._begin = begin
-        self._end = end
+        self._on_start = on_start
+        self._on_stop = on_stop
         self._state = LeadershipState.STANDBY
         self._changed = asyncio.Event()
         self._is_stale = False
-        self._following: asyncio.Task[None] | None = None
+        self._tracking_task: asyncio.Task[None] | None = None
         self._first: asyncio.Future[None] | None = None
         log.watch(self._on_state_change)
 
     @property
     def is_tracking(self) -> bool:
         """Return True between `start` and `stop`."""
-        return self._following is not None
+        return self._tracking_task is not None
 
     async def start(self) -> None:
         """Start tracking leadership. If this node is already active, wait until its duties have started.
 
-        In that case, an error from `begin` is raised.
+        In that case, an error from `on_start` is raised.
         """
         loop = asyncio.get_running_loop()
         if self._state is LeadershipState.ACTIVE:
             self._first = loop.create_future()
-        self._following = loop.create_task(self._track_leadership(), name="activity")
+        self._tracking_task = loop.create_task(self._track_leadership(), name="activity")
         first = self._first
         if first is not None:
             try:
@@ -58,13 +59,13 @@ class ActiveDuties:
 
     async def stop(self) -> None:
         """Stop the duties and stop tracking leadership. Idempotent."""
-        following, self._following = self._following, None
-        if following is None:
+        tracking_task, self._tracking_task = self._tracking_task, None
+        if tracking_task is None:
             return
-        following.cancel()
-        await asyncio.gather(following, return_exceptions=True)
+        tracking_task.cancel()
+        await asyncio.gather(tracking_task, return_exceptions=True)
         self.is_on_duty = False
-        await self._end()  # also stops partially started duties
+        await self._on_stop()  # also stops partially started duties
 
     def restart(self) -> None:
         """Stop the duties because their underlying state was replaced, and restart them if this node is active."""
@@ -80,23 +81,23 @@ class ActiveDuties:
     async def _track_leadership(self) -> None:
         while True:
             self._changed.clear()
-            pause: float | None = None
+            retry_delay: float | None = None
             if self._is_stale:
                 self._is_stale = False
                 await self._stop_duties()
             if self._state is not LeadershipState.ACTIVE:
                 await self._stop_duties()
             elif not self.is_on_duty and not await self._start_duties():
-                pause = RETRY_SECONDS
+                retry_delay = RETRY_SECONDS
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a change.
-                async with asyncio.timeout(pause):
+                async with asyncio.timeout(retry_delay):
                     await self._changed.wait()
 
     async def _start_duties(self) -> bool:
         """Start the duties and return whether that succeeded."""
         try:
-            await self._begin()
+            await self._on_start()
             self.is_on_duty = True
         except (NotActive, CommitUnknown, LogBusy, LogFailed, BarrierSealed) as error:
             self._report_first_attempt(error)
@@ -107,7 +108,7 @@ class ActiveDuties:
         else:
             self._report_first_attempt(None)
             return True
-        await self._end()
+        await self._on_stop()
         return False
 
     def _report_first_attempt(self, error: Exception | None) -> None:
@@ -123,4 +124,4 @@ class ActiveDuties:
     async def _stop_duties(self) -> None:
         if self.is_on_duty:
             self.is_on_duty = False
-            await self._end()
+            await self._on_stop()

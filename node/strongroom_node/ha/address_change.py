@@ -14,41 +14,43 @@ ADDRESS_QUERY: Final = {KIND: "address"}
 ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
 
-async def has_left_address(peering: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
+async def has_left_address(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
     """Return whether a node is gone from its old address or confirms the new one there, as it may serve both.
 
     Without this check, anyone with a certificate for the node's ID could redirect the log and the next root key.
     """
     try:
-        response = await peering.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
+        response = await connections.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
     except (ForwardRejected, ForwardOutcomeUnknown):
         return True
     return response.payload == record.cluster_address.encode()
 
 
 async def find_member_at(
-    peering: PeerConnections, own_id: str, node_id: str, address: str, members: Mapping[str, str]
+    connections: PeerConnections, own_id: str, node_id: str, address: str, members: Mapping[str, str]
 ) -> str:
     """Return the other member that responds at an address, or "". It may have moved, as when two swap addresses."""
     for other, member_address in members.items():
         if member_address == address and other != node_id:
             try:
                 if other != own_id:
-                    await peering.forward(other, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
+                    await connections.forward(other, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
             except (ForwardRejected, ForwardOutcomeUnknown):
                 continue
             return other
     return ""
 
 
-def find_address_conflicts(own: NodeRecord, others: Mapping[str, NodeRecord]) -> list[tuple[str, str, str]]:
+def find_address_conflicts(
+    own_record: NodeRecord, other_records: Mapping[str, NodeRecord]
+) -> list[tuple[str, str, str]]:
     """Return (setting, address, member) for each of this node's addresses that another member also advertises."""
     return [
         (setting, address, name)
-        for name, other in others.items()
-        for setting, address, theirs in (
-            ("cluster_addr", own.cluster_address, other.cluster_address),
-            ("api_addr", own.api_address, other.api_address),
+        for name, other in other_records.items()
+        for setting, address, other_address in (
+            ("cluster_addr", own_record.cluster_address, other.cluster_address),
+            ("api_addr", own_record.api_address, other.api_address),
         )
-        if address and address == theirs
+        if address and address == other_address
     ]

@@ -96,14 +96,14 @@ class Autopilot:
         """Return the leader's current view of the members and update their health."""
         peers = [
             PeerStatus(
-                seen.node_id,
-                seen.is_voter,
-                seen.is_leader,
-                seen.silence_seconds,
-                seen.last_index,
-                may_vote=not self._roster.find(seen.node_id).non_voter,
+                peer.node_id,
+                peer.is_voter,
+                peer.is_leader,
+                peer.silence_seconds,
+                peer.last_index,
+                may_vote=not self._roster.find(peer.node_id).non_voter,
             )
-            for seen in self._log.list_peers()
+            for peer in self._log.list_peers()
         ]
         self._health = assess_health(peers, self._health, self.config(), self._log.last_index, self._monotonic())
         return peers

@@ -46,9 +46,9 @@ class NodeCertificate:
             and not is_renewal_due(self._credentials, self._now())
         ):
             return False
-        renewed = self._ca_store.issue_credentials(self._node_id)
-        if renewed is None:
+        credentials = self._ca_store.issue_credentials(self._node_id)
+        if credentials is None:
             return False
-        self._connect(renewed)
-        self._credentials, self._index = renewed, index
+        self._connect(credentials)
+        self._credentials, self._index = credentials, index
         return True

@@ -68,33 +68,33 @@ class RaftCluster(ClusterComponents):
     def __init__(
         self,
         store: RaftStore,
-        facts: ClusterNodeInfo,
+        node_info: ClusterNodeInfo,
         hooks: CoreHooks,
         *,
         events: ClusterEvents,
         autopilot_seconds: float,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        super().__init__(store, facts, hooks, self._forward, monotonic)
-        now, seal_facts = hooks.now, hooks.seal_facts
+        super().__init__(store, node_info, hooks, self._forward, monotonic)
+        now, seal_info = hooks.now, hooks.seal_info
         self.store = store
-        self.facts = facts
+        self.node_info = node_info
         self.log = store.log
         self._barrier = store.barrier
         self._now = now
         self._events = events
-        self._is_lost = False
-        self.membership = Membership(facts.node_id, store.log, self.roster)
+        self._is_unable_to_serve = False
+        self.membership = Membership(node_info.node_id, store.log, self.roster)
         self.admission = JoinAdmission(
-            store.barrier, store.log, self.membership, self.authority, self.roster, seal_facts, monotonic
+            store.barrier, store.log, self.membership, self.ca_store, self.roster, seal_info, monotonic
         )
         self.autopilot = Autopilot(
             store.barrier, store.log, self.membership, self.roster, now, monotonic, autopilot_seconds
         )
         self.restorer = SnapshotRestorer(
-            store, RaftRestoreTarget(store), self.membership, seal_facts, self.get_active_address
+            store, RaftRestoreTarget(store), self.membership, seal_info, self.get_active_address
         )
-        self._judging: asyncio.TimerHandle | None = None
+        self._removal_timer: asyncio.TimerHandle | None = None
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._on_state_replaced)
 
@@ -103,7 +103,7 @@ class RaftCluster(ClusterComponents):
     async def bootstrap(self) -> None:
         """Bootstrap a single-node cluster before initialization. Raises BadRequest if the node is in another one."""
         log = self.log
-        if log.members.addresses and set(log.members.addresses) != {self.facts.node_id}:
+        if log.members.addresses and set(log.members.addresses) != {self.node_info.node_id}:
             raise BadRequest("this node belongs to a cluster already")
         if not log.members.addresses:
             self.store.bootstrap()
@@ -114,7 +114,7 @@ class RaftCluster(ClusterComponents):
         """Start participating in the cluster after unsealing. Raises BadRequest if this node was removed."""
         if self.log.core.configuration.is_removed:
             raise BadRequest(REMOVED_MESSAGE)
-        self._is_lost = False
+        self._is_unable_to_serve = False
         self._certificate.invalidate()
         try:
             self._certificate.renew()
@@ -125,7 +125,7 @@ class RaftCluster(ClusterComponents):
 
     async def _wait_if_sole_voter(self) -> None:
         """Wait for a sole voter to become active, so that it is active by the time unsealing completes."""
-        if set(self.log.members.voters) != {self.facts.node_id}:
+        if set(self.log.members.voters) != {self.node_info.node_id}:
             return
         deadline = asyncio.get_running_loop().time() + SOLE_VOTER_TIMEOUT_SECONDS
         while not self.log.is_active and asyncio.get_running_loop().time() < deadline:
@@ -140,36 +140,36 @@ class RaftCluster(ClusterComponents):
 
     def close(self) -> None:
         """Stop the threads once the node has left permanently."""
-        if self._judging is not None:
-            self._judging.cancel()
+        if self._removal_timer is not None:
+            self._removal_timer.cancel()
         super().close()
 
     async def on_became_active(self) -> None:
         """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""
-        await self.authority.maintain(self._list_node_records())
+        await self.ca_store.maintain(self._list_node_records())
         self._renew_certificate()
         self.roster.reset_echo_times()
-        await self.store_node_record(self.facts.node_id, self.authority.add_trust_report(self._own))
+        await self.store_node_record(self.node_info.node_id, self.ca_store.add_trust_report(self._own_record))
 
     # --- background tasks
 
     async def run_maintenance(self) -> None:
         """Send echoes to the active node, and keep the certificate and root key current. Runs until cancelled."""
-        others = {name: record for name, record in self.roster.all().items() if name != self.facts.node_id}
-        for setting, address, other in find_address_conflicts(self._own, others):
+        other_records = {name: record for name, record in self.roster.all().items() if name != self.node_info.node_id}
+        for setting, address, other in find_address_conflicts(self._own_record, other_records):
             _log.warning("address is also used by another member", setting=setting, address=address, other=other)
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.succession.run())
+            group.create_task(self.root_key_distributor.run())
             group.create_task(self._run_echo_loop())
 
     async def _run_echo_loop(self) -> None:
         while True:
             try:
                 self._renew_certificate()
-                record = self.authority.add_trust_report(self._own)
+                record = self.ca_store.add_trust_report(self._own_record)
                 if self.log.is_active:
-                    await self.store_node_record(self.facts.node_id, record)
-                    await self.authority.maintain(self._list_node_records())
+                    await self.store_node_record(self.node_info.node_id, record)
+                    await self.ca_store.maintain(self._list_node_records())
                 else:
                     await self.gateway.send(ECHO, encode_echo(record, self._read_status()))
             except (RequestError, StorageError) as error:
@@ -189,14 +189,16 @@ class RaftCluster(ClusterComponents):
         is_moved = address not in {"", member_address}
         if (
             is_moved
-            and node_id != self.facts.node_id
+            and node_id != self.node_info.node_id
             and not await has_left_address(self.store.peer_connections, node_id, member_address, record)
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
         members = self.log.members.addresses
         if is_moved and (
-            other := await find_member_at(self.store.peer_connections, self.facts.node_id, node_id, address, members)
+            other := await find_member_at(
+                self.store.peer_connections, self.node_info.node_id, node_id, address, members
+            )
         ):
             _log.warning(
                 "address change ignored: cluster_addr belongs to another member",
@@ -213,8 +215,8 @@ class RaftCluster(ClusterComponents):
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a message whose kind is in `KINDS_FOR_ALL_MEMBERS`, on any member. Raises ForwardRejected."""
         if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
-            return ForwardedResponse({}, self.facts.cluster_address.encode())
-        return await self.succession.handle_message(request)
+            return ForwardedResponse({}, self.node_info.cluster_address.encode())
+        return await self.root_key_distributor.handle_message(request)
 
     def _list_node_records(self) -> list[NodeRecord]:
         """Return the stored record of every member."""
@@ -222,24 +224,24 @@ class RaftCluster(ClusterComponents):
 
     def _renew_certificate(self) -> None:
         if self._certificate.renew():
-            _log.info("cluster certificate issued", node_id=self.facts.node_id)
+            _log.info("cluster certificate issued", node_id=self.node_info.node_id)
 
     def _after_apply(self, _index: int) -> None:
         """Check whether the applied entries changed the keys or removed this node."""
-        self.succession.refresh()
-        if self.log.core.configuration.is_removed and self._judging is None:
-            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
+        self.root_key_distributor.refresh()
+        if self.log.core.configuration.is_removed and self._removal_timer is None:
+            self._removal_timer = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
 
     def _seal_if_removed(self) -> None:
         """Seal this node if it is still missing from the configuration and no longer hears from a leader.
 
         A node that is catching up passes through configurations from before it joined, but its leader stays in contact.
         """
-        self._judging = None
+        self._removal_timer = None
         if not self.log.core.configuration.is_removed:
             return
         if self.log.core.elections.is_following:
-            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
+            self._removal_timer = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
         else:
             self._seal_node("this node was removed from its cluster")
 
@@ -247,19 +249,19 @@ class RaftCluster(ClusterComponents):
         """Handle the replacement of this node's state by a restore or by a leader's snapshot."""
         self._certificate.invalidate()
         self.admission.close()
-        self.succession.on_store_replaced()
+        self.root_key_distributor.on_store_replaced()
         self._events.on_state_replaced()
 
     def _lock_out(self, reason: str) -> None:
         """Seal the barrier. Auto-unseal or the operators can unseal the new store."""
         self._barrier.seal()
-        self._is_lost = True
+        self._is_unable_to_serve = True
         _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
         self._events.on_locked_out()
 
     def _seal_node(self, reason: str) -> None:
-        if not self._is_lost:
-            self._is_lost = True
+        if not self._is_unable_to_serve:
+            self._is_unable_to_serve = True
             _log.error("sealing this node", reason=reason)
             self._events.on_unable_to_serve()
 
@@ -267,11 +269,11 @@ class RaftCluster(ClusterComponents):
         """Forward a message to the active node, in a format that its version understands."""
         if self.log.members.format == OLDEST_FORMAT and header == REQUEST:
             try:
-                ceremony = convert_to_legacy_ceremony(payload)
+                legacy_payload = convert_to_legacy_ceremony(payload)
             except WireInvalid as error:
                 raise BadRequest(str(error)) from error
-            if ceremony is not None:
-                header, payload = CEREMONY, ceremony
+            if legacy_payload is not None:
+                header, payload = CEREMONY, legacy_payload
         return await self.store.forward(header, payload, timeout_seconds)
 
     # --- status
@@ -301,9 +303,9 @@ class RaftCluster(ClusterComponents):
         for node_id, address in sorted(self.log.members.addresses.items()):
             record = self.roster.find(node_id)
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
-            silence = None if node_id == self.facts.node_id else self.roster.silence_seconds(node_id)
-            heard_at = None if silence is None else self._now() - silence
-            node = format_node(record, heard_at, is_active=node_id == self.log.leader)
+            silence_seconds = None if node_id == self.node_info.node_id else self.roster.silence_seconds(node_id)
+            last_echo_at = None if silence_seconds is None else self._now() - silence_seconds
+            node = format_node(record, last_echo_at, is_active=node_id == self.log.leader)
             node_entries.append({**node, "node_id": node_id, **self.describe_status(node_id)})
         return node_entries
 

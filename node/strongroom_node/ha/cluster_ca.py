@@ -10,7 +10,7 @@ from hashlib import sha256
 from typing import Final
 
 import structlog
-from msgspec import Struct, msgpack
+from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.tls.certificates import ClusterCA, generate_ca, issue_node_certificate
@@ -30,12 +30,12 @@ _PATH: Final = "authorities"
 
 
 class StoredCA(Struct, frozen=True):
-    """A stored CA. `made` is its creation time in Unix seconds. It `signs` once every member trusts it."""
+    """A stored CA. `created_at` is in Unix seconds. It starts signing once every member trusts it."""
 
     certificate: bytes
     key: bytes
-    made: float
-    signs: bool = False
+    created_at: float = field(name="made")
+    is_signing: bool = field(name="signs", default=False)
 
     @property
     def name(self) -> str:
@@ -44,43 +44,43 @@ class StoredCA(Struct, frozen=True):
 
     def __repr__(self) -> str:
         """Omit the key."""
-        return f"<StoredAuthority {self.made:.0f}>"
+        return f"<StoredAuthority {self.created_at:.0f}>"
 
 
-def find_signing_ca(authorities: Sequence[StoredCA]) -> StoredCA:
-    """Return the CA that currently issues certificates. `authorities` is ordered oldest first."""
-    return next((each for each in reversed(authorities) if each.signs), authorities[0])
+def find_signing_ca(cas: Sequence[StoredCA]) -> StoredCA:
+    """Return the CA that currently issues certificates. `cas` is ordered oldest first."""
+    return next((stored_ca for stored_ca in reversed(cas) if stored_ca.is_signing), cas[0])
 
 
-def is_rotation_due(authorities: Sequence[StoredCA], now: float) -> bool:
+def is_rotation_due(cas: Sequence[StoredCA], now: float) -> bool:
     """Return whether a new CA should be generated."""
-    return not authorities or now - authorities[-1].made >= ROTATION_INTERVAL_SECONDS
+    return not cas or now - cas[-1].created_at >= ROTATION_INTERVAL_SECONDS
 
 
-def append_ca(authorities: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[StoredCA, ...]:
+def append_ca(cas: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[StoredCA, ...]:
     """Return the CAs with `added` appended, dropping those from which no member can have a certificate.
 
     A member may present a certificate from the oldest CA or the signing CA. A member of the first release may present
     one from the latest CA that is older than `TRUST_DELAY_SECONDS`.
     """
-    if not authorities:
-        return (replace(added, signs=True),)
-    settled = [each for each in authorities if now - each.made >= TRUST_DELAY_SECONDS][-1:]
-    shown = (authorities[0], find_signing_ca(authorities), *settled)
-    return (*(each for each in authorities if each in shown), added)
+    if not cas:
+        return (replace(added, is_signing=True),)
+    trusted_by_delay = [stored_ca for stored_ca in cas if now - stored_ca.created_at >= TRUST_DELAY_SECONDS][-1:]
+    in_use = (cas[0], find_signing_ca(cas), *trusted_by_delay)
+    return (*(stored_ca for stored_ca in cas if stored_ca in in_use), added)
 
 
-def advance_rotation(
-    authorities: tuple[StoredCA, ...], members: Collection[NodeRecord], now: float
-) -> tuple[StoredCA, ...]:
+def advance_rotation(cas: tuple[StoredCA, ...], members: Collection[NodeRecord], now: float) -> tuple[StoredCA, ...]:
     """Return the CAs after the next rotation step, or unchanged unless all `members` have reported being ready."""
-    latest, signing = authorities[-1], find_signing_ca(authorities)
-    if signing is not authorities[0] and all(each.shows == signing.name for each in members):
-        return authorities[authorities.index(signing) :]
-    is_settled = now - latest.made >= TRUST_DELAY_SECONDS
-    if not latest.signs and all(each.trusts == latest.name or (is_settled and not each.trusts) for each in members):
-        return (*authorities[:-1], replace(latest, signs=True))
-    return authorities
+    latest, signing_ca = cas[-1], find_signing_ca(cas)
+    if signing_ca is not cas[0] and all(member.issuing_ca == signing_ca.name for member in members):
+        return cas[cas.index(signing_ca) :]
+    is_settled = now - latest.created_at >= TRUST_DELAY_SECONDS
+    if not latest.is_signing and all(
+        member.trusted_ca == latest.name or (is_settled and not member.trusted_ca) for member in members
+    ):
+        return (*cas[:-1], replace(latest, is_signing=True))
+    return cas
 
 
 class ClusterCAStore:
@@ -98,24 +98,24 @@ class ClusterCAStore:
     @property
     def all(self) -> tuple[StoredCA, ...]:
         """Return all trusted CAs, oldest first. Raises BarrierSealed."""
-        return self._view.get_checked(_PATH, _decode_authorities) or ()
+        return self._view.get_checked(_PATH, _decode_cas) or ()
 
     def issue_credentials(self, node_id: str) -> NodeCredentials | None:
         """Issue a node certificate together with the CAs to trust. Return None if the cluster has no CA yet."""
-        authorities = self.all
-        if not authorities:
+        cas = self.all
+        if not cas:
             return None
-        chosen = find_signing_ca(authorities)
-        others = b"".join(each.certificate for each in authorities if each is not chosen)
-        ca = ClusterCA(chosen.certificate, SecretBytes(chosen.key))
-        return issue_node_certificate(ca, node_id, self._now(), other_ca=others)
+        signing_ca = find_signing_ca(cas)
+        other_certificates = b"".join(stored_ca.certificate for stored_ca in cas if stored_ca is not signing_ca)
+        ca = ClusterCA(signing_ca.certificate, SecretBytes(signing_ca.key))
+        return issue_node_certificate(ca, node_id, self._now(), other_ca=other_certificates)
 
     def add_trust_report(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""
-        authorities = self.all
-        if not authorities:
+        cas = self.all
+        if not cas:
             return record
-        return replace(record, trusts=authorities[-1].name, shows=find_signing_ca(authorities).name)
+        return replace(record, trusted_ca=cas[-1].name, issuing_ca=find_signing_ca(cas).name)
 
     def build_rotated_record(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""
@@ -125,7 +125,7 @@ class ClusterCAStore:
         """Start a CA rotation now. Call on the active node."""
         added = self._generate_ca()
         with self._view.transaction() as tx:
-            stored = tx.get_checked(_PATH, _decode_authorities) or ()
+            stored = tx.get_checked(_PATH, _decode_cas) or ()
             tx.put(_PATH, msgpack.encode(append_ca(stored, added, self._now())))
         await tx.commit()
         _log.info("cluster CA created", trusted=len(self.all))
@@ -137,11 +137,11 @@ class ClusterCAStore:
         """
         if is_rotation_due(self.all, self._now()):
             await self.replace()
-        authorities = self.all
-        if len(authorities) < 2 or advance_rotation(authorities, members, self._now()) == authorities:
+        cas = self.all
+        if len(cas) < 2 or advance_rotation(cas, members, self._now()) == cas:
             return
         with self._view.transaction() as tx:
-            stored = tx.get_checked(_PATH, _decode_authorities) or ()
+            stored = tx.get_checked(_PATH, _decode_cas) or ()
             after = advance_rotation(stored, members, self._now()) if stored else stored
             tx.put(_PATH, msgpack.encode(after))
         await tx.commit()
@@ -153,5 +153,5 @@ class ClusterCAStore:
         return StoredCA(ca.certificate, ca.key.reveal(), self._now())
 
 
-def _decode_authorities(packed: bytes) -> tuple[StoredCA, ...]:
+def _decode_cas(packed: bytes) -> tuple[StoredCA, ...]:
     return msgpack.decode(packed, type=tuple[StoredCA, ...])

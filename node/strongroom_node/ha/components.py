@@ -40,7 +40,7 @@ class CoreHooks:
     """What the components need from the core."""
 
     gateway: GatewayHooks
-    seal_facts: JoinSealInfo
+    seal_info: JoinSealInfo
     origin: Callable[[], SnapshotSource]
     """Returns the metadata that identifies the source of a snapshot."""
     observer: Callable[[], SnapshotObserver]
@@ -72,26 +72,28 @@ class ClusterComponents(ABC):
     def __init__(
         self,
         store: _MemberStore,
-        facts: ClusterNodeInfo,
+        node_info: ClusterNodeInfo,
         hooks: CoreHooks,
         forward: ForwardFunction,
         monotonic: Callable[[], float],
     ) -> None:
         """Construct the components without reading or starting anything. `forward` sends to the active node."""
         now = hooks.now
-        self.node_id = facts.node_id
-        self.authority = ClusterCAStore(store.barrier, now)
+        self.node_id = node_info.node_id
+        self.ca_store = ClusterCAStore(store.barrier, now)
         self.roster = Roster(store.barrier, monotonic)
-        self.statuses = StatusTracker(facts.node_id, self._read_status, monotonic)
-        self.succession = RootKeyDistributor(store, self._lock_out)
+        self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
+        self.root_key_distributor = RootKeyDistributor(store, self._lock_out)
         self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.origin, now)
-        self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_facts)
-        auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_facts)
-        folders = AllowedDirectories(store.directory, facts.snapshot_dirs)
-        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, auto_verifier, folders, hooks.observer, now)
-        self._certificate = NodeCertificate(self.authority, facts.node_id, store.connect, now)
-        self._own = build_own_record(facts.api_address, facts.cluster_address, facts.version)
+        self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
+        auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)
+        directories = AllowedDirectories(store.directory, node_info.snapshot_dirs)
+        self.auto_snapshots = AutoSnapshots(
+            store.barrier, self.snapshots, auto_verifier, directories, hooks.observer, now
+        )
+        self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
+        self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
 
     def close(self) -> None:
         """Stop the threads after the node has left for the last time."""

@@ -42,9 +42,9 @@ FORWARD_TIMEOUT_SECONDS: Final = 90.0
 INDEX_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the index that its client requires."""
 
-_GOES: Final = frozenset({Where.USUAL, Where.ACTIVE})
+_NEEDS_ACTIVE_NODE: Final = frozenset({Where.USUAL, Where.ACTIVE})
 _OWN: Final = Where.OWN
-_PAUSE_SECONDS: Final = 0.05
+_RETRY_SECONDS: Final = 0.05
 _CUT_OFF: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _NO_FORWARDING: Final = "X-Vault-No-Request-Forwarding"
@@ -120,20 +120,20 @@ class Gateway:
         """
         try:
             required_index = parse_required_index(request.headers, self._cluster_id)
-        except ForeignIndex as foreign:
-            await self._wait_for_foreign_index(foreign, self.obtain_read_index)
+        except ForeignIndex as foreign_index:
+            await self._wait_for_foreign_index(foreign_index, self.obtain_read_index)
             required_index = RequiredIndex()
         active_term = self._log.active_term
-        goes = not active_term and self._should_forward(request, required_index)
+        should_forward = not active_term and self._should_forward(request, required_index)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
-            if active_term or not goes:
+            if active_term or not should_forward:
                 try:
                     return await self._handle_locally(request, required_index, active_term, deadline)
                 except NotActive:
                     if _is_node_local(request):
                         raise
-                    goes = not active_term or self._should_forward(request, required_index)
+                    should_forward = not active_term or self._should_forward(request, required_index)
             elif not self.may_forward(request):
                 raise self._build_redirect()
             else:
@@ -146,7 +146,7 @@ class Gateway:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
                 raise self._build_redirect()
-            await self._log.wait_for_change(_PAUSE_SECONDS)
+            await self._log.wait_for_change(_RETRY_SECONDS)
             active_term = self._log.active_term
 
     async def handle_forwarded(self, request: Request) -> Response | None:
@@ -170,7 +170,7 @@ class Gateway:
             except ForwardRejected as error:
                 if time.monotonic() >= deadline:
                     raise Unavailable("no active Vault instance found") from error
-            await self._log.wait_for_change(_PAUSE_SECONDS)
+            await self._log.wait_for_change(_RETRY_SECONDS)
 
     async def obtain_read_index(self) -> int:
         """Return a locally applied index that covers every write acknowledged so far. Raises Unavailable."""
@@ -263,7 +263,7 @@ class Gateway:
                 raise Unavailable("another node became active during this request; retry it")
             if time.monotonic() >= deadline:
                 raise Unavailable(_CUT_OFF)
-            await self._log.wait_for_change(_PAUSE_SECONDS)
+            await self._log.wait_for_change(_RETRY_SECONDS)
             proof = self._log.confirm_leadership(active_term)
 
     async def _wait_for_index(self, index: int) -> None:
@@ -277,7 +277,7 @@ class Gateway:
             except ProposalRejected as error:
                 if time.monotonic() >= deadline:
                     raise NoActiveNode(_CUT_OFF) from error
-            await self._log.wait_for_change(_PAUSE_SECONDS)
+            await self._log.wait_for_change(_RETRY_SECONDS)
 
     # Forwarding
 
@@ -293,7 +293,7 @@ class Gateway:
             if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.OWN:
                 return True
             return required_index.forwards and required_index.index > self._log.applied_index
-        return self._select_node(request) in _GOES
+        return self._select_node(request) in _NEEDS_ACTIVE_NODE
 
     async def _forward_request(self, request: Request) -> Response | None:
         """Forward a request. Raises ForwardRejected if it had no effect, or CommitUnknown if the outcome is unknown."""
@@ -317,7 +317,7 @@ class Gateway:
         finally:
             self._traces.stop_trace(request.id)
 
-    async def _rebuild_lost_response(self, request: Request, lost: ForwardOutcomeUnknown) -> Response | None:
+    async def _rebuild_lost_response(self, request: Request, unknown_outcome: ForwardOutcomeUnknown) -> Response | None:
         """Rebuild a lost response from the request's writes in the log, once a new leader is elected.
 
         Raises _NothingWritten if there are none, and CommitUnknown if the outcome is unknown or the response cannot be
@@ -327,10 +327,10 @@ class Gateway:
         try:
             while (writes := self._traces.find_writes(request.id)) is None:
                 if time.monotonic() >= deadline:
-                    raise Unavailable(_CUT_OFF) from lost
+                    raise Unavailable(_CUT_OFF) from unknown_outcome
                 await self._log.wait_until_applied(self._log.applied_index + 1, deadline - time.monotonic())
             if not writes:
-                raise _NothingWritten from lost
+                raise _NothingWritten from unknown_outcome
             request.written = writes[-1].keys
             response = await self._handle_locally(
                 request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS

@@ -36,7 +36,7 @@ class ForeignIndex(PreconditionFailed):
         self.cluster_id, self.index = cluster_id, index
 
 
-_NOTHING: Final = RequiredIndex()
+_NO_REQUIRED_INDEX: Final = RequiredIndex()
 
 
 @lru_cache(maxsize=1)
@@ -53,15 +53,15 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
     """
     value = headers.get(INDEX_HEADER)
     if value is None:
-        return _NOTHING
+        return _NO_REQUIRED_INDEX
     try:
         text = base64.b64decode(value[:_CHARACTERS_MAX], validate=True).decode("ascii")
         state, _, check = text.rpartition(":")
         version, cluster, index, _, *_more = (*state.split(":"), "")
-        is_ours = version == "v1" and int(check, 16) == crc32(state.encode()) and text.count(":") == _PARTS - 1
+        is_well_formed = version == "v1" and int(check, 16) == crc32(state.encode()) and text.count(":") == _PARTS - 1
     except ValueError as error:
         raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued") from error
-    if not (is_ours and index.isdigit() and len(index) <= _DIGITS_MAX):
+    if not (is_well_formed and index.isdigit() and len(index) <= _DIGITS_MAX):
         raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued")
     if cluster != cluster_id():
         raise ForeignIndex(cluster, int(index))

@@ -15,19 +15,19 @@ class IOThread:
     def __init__(self, name: str) -> None:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix=name)
 
-    async def run(self, work: Callable[..., T], *arguments: object) -> T:
-        """Run `work` on the thread and return its result or raise its error.
+    async def run(self, function: Callable[..., T], *arguments: object) -> T:
+        """Run `function` on the thread and return its result or raise its error.
 
         A cancelled caller still waits for the call. Otherwise a file could be closed while the thread writes to it, and
         the thread would continue on whichever file reuses the descriptor. A file that the call returns is then closed.
         """
-        running = asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
+        future = asyncio.get_running_loop().run_in_executor(self._executor, function, *arguments)
         try:
-            return await asyncio.shield(running)
+            return await asyncio.shield(future)
         except asyncio.CancelledError:
-            await asyncio.wait([running])
-            if not running.cancelled() and running.exception() is None:
-                result = running.result()
+            await asyncio.wait([future])
+            if not future.cancelled() and future.exception() is None:
+                result = future.result()
                 if isinstance(result, io.IOBase):
                     result.close()
             raise

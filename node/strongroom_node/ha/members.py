@@ -26,7 +26,7 @@ class Membership:
         self._own_id: Final = own_id
         self._log = log
         self._roster = roster
-        self._one_at_a_time = asyncio.Lock()
+        self._change_lock = asyncio.Lock()
         self.is_frozen = False
 
     def configuration(self) -> dict[str, Any]:
@@ -48,15 +48,15 @@ class Membership:
         ]
         return {"index": self._log.members_index, "servers": servers, "format": members.format}
 
-    async def change(self, how: MembershipChange) -> None:
+    async def change(self, apply_change: MembershipChange) -> None:
         """Change the membership and wait for the change to commit.
 
         Raises BadRequest for an invalid change, NotActive if this node is no longer leader, Unavailable if another
         change is in progress, and CommitUnknown if no quorum responded in time.
         """
-        async with self._one_at_a_time:
+        async with self._change_lock:
             try:
-                await self._log.change_members(how)
+                await self._log.change_members(apply_change)
                 record_side_effect()
             except MembershipChangeRejected as error:
                 raise BadRequest(str(error)) from error

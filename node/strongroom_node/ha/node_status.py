@@ -12,8 +12,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from msgspec import DecodeError, Struct, msgpack
-from msgspec.structs import asdict
+from msgspec import DecodeError, Struct, msgpack, to_builtins
 
 DISK_STATUSES: Final = ("ok", "low", "full")
 """By `DiskStatus` value. With `low`, less than the reserve is free; with `full`, a write has failed."""
@@ -50,7 +49,7 @@ def measure_free_bytes(directory: Path) -> int | None:
 
 def encode_echo(record: Struct, status: NodeStatus) -> bytes:
     """Encode a node's record and status as one map."""
-    return msgpack.encode(asdict(record) | asdict(status))
+    return msgpack.encode(to_builtins(record) | to_builtins(status))
 
 
 class StatusTracker:

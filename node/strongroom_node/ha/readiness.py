@@ -57,42 +57,42 @@ class ReadinessProbe:
 
     def __init__(self, log: ProbedLog) -> None:
         self._log = log
-        self._is_silent = False
+        self._is_timed_out = False
 
     @property
     def is_failing(self) -> bool:
         """Return whether reads cannot be served or the log lacks acknowledged entries."""
-        return self._is_silent or self._log.lacks_acknowledged
+        return self._is_timed_out or self._log.lacks_acknowledged
 
     async def run(self) -> None:
         """Probe repeatedly until cancelled."""
-        self._is_silent = False
+        self._is_timed_out = False
         while True:
-            reading = asyncio.ensure_future(self._read())
+            read_task = asyncio.ensure_future(self._read())
             try:
-                if not await self._wait_for_read(reading):
-                    self._is_silent = True
+                if not await self._wait_for_read(read_task):
+                    self._is_timed_out = True
                     _log.warning("cannot serve reads; health check is failing", leader=self._log.leader or "")
-                    await reading
-                    self._is_silent = False
+                    await read_task
+                    self._is_timed_out = False
                     _log.info("serving reads again", leader=self._log.leader or "")
             finally:
-                reading.cancel()
+                read_task.cancel()
             await asyncio.sleep(PROBE_INTERVAL_SECONDS)
 
-    async def _wait_for_read(self, reading: asyncio.Future[None]) -> bool:
+    async def _wait_for_read(self, read_task: asyncio.Future[None]) -> bool:
         """Return whether the read completes in time, not counting a stall of this node or of a peer."""
         timed_out: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         step_seconds = PROBE_TIMEOUT_SECONDS / _TIMEOUT_STEPS
         timer = SteppedTimer(PROBE_TIMEOUT_SECONDS, lambda: timed_out.set_result(None), step_seconds=step_seconds)
         try:
-            await asyncio.wait([reading, timed_out], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([read_task, timed_out], return_when=asyncio.FIRST_COMPLETED)
         finally:
             timer.cancel()
-        if not reading.done() and self._log.has_stalled_peer:
+        if not read_task.done() and self._log.has_stalled_peer:
             # Otherwise a load balancer would remove all nodes while the leader is stalled.
-            await asyncio.wait([reading], timeout=STALL_SECONDS_MAX)
-        return reading.done()
+            await asyncio.wait([read_task], timeout=STALL_SECONDS_MAX)
+        return read_task.done()
 
     async def _read(self) -> None:
         """Wait until a read index is available."""

@@ -45,40 +45,42 @@ PEER_TIMEOUT_SECONDS: Final = 2.0
 SEARCH_TIMEOUT_SECONDS: Final = 30.0
 """A node that cannot obtain the root key within this time seals itself, so auto-unseal or operators can unseal it."""
 
-_PAUSE_SECONDS: Final = 0.25
+_RETRY_SECONDS: Final = 0.25
 
 
 class RootKeyDistributor:
     """One node's part in root key distribution. `lost` is called with a reason if it cannot obtain the current key."""
 
-    def __init__(self, store: ClusterStore, lost: Callable[[str], None]) -> None:
+    def __init__(self, store: ClusterStore, on_failure: Callable[[str], None]) -> None:
         self._store = store
         self._barrier = store.barrier
-        self._lost = lost
-        self._missed = asyncio.Event()
-        self._heard = 0.0  # when a root key was last received
+        self._on_failure = on_failure
+        self._key_missing = asyncio.Event()
+        self._received_at = 0.0  # when a root key was last received
 
     async def distribute(self, root_key: bytes) -> None:
         """Send the next root key to the other members. Raises Unavailable unless a majority of voters then has it.
 
         The next leader needs the key and gets it from one of them. If no node had it, the store would be lost.
         """
-        own, members = self._store.settings.node_id, self._store.log.members
+        own_id, members = self._store.settings.node_id, self._store.log.members
         successor = self._barrier.keys.export_root_key(root_key)
-        having = {own}
+        holders = {own_id}
         for node_id in members.addresses:
-            if node_id != own and await self._send_key_message(node_id, NEXT_ROOT_KEY, successor):
-                having.add(node_id)
-        if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(KEY_TRANSFER_FORMAT):
+            if node_id != own_id and await self._send_key_message(node_id, NEXT_ROOT_KEY, successor):
+                holders.add(node_id)
+        if 2 * len(holders & set(members.voters)) <= len(members.voters) and self._barrier.all_read(
+            KEY_TRANSFER_FORMAT
+        ):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
-        if missing := set(members.addresses) - having:
+        if missing := set(members.addresses) - holders:
             _log.info(
                 "new root key not delivered; these members will request it later", node_ids=",".join(sorted(missing))
             )
 
     def on_root_key_missing(self) -> None:
         """Signal that the keyring is under a root key that this node lacks, so that `run` requests it from peers."""
-        self._missed.set()
+        self._key_missing.set()
 
     def refresh(self) -> None:
         """Load the keys from newly applied entries."""
@@ -97,17 +99,17 @@ class RootKeyDistributor:
             self._barrier.on_store_replaced()
         except RootKeyInvalid:
             if self._store.log.is_restored:
-                self._lost("the restored snapshot has other keys")
+                self._on_failure("the restored snapshot has other keys")
             else:
                 self.on_root_key_missing()
         except StorageError as error:
-            self._lost(str(error))
+            self._on_failure(str(error))
 
     async def run(self) -> None:
         """Fetch missed root keys from peers, until cancelled."""
         while True:
-            await self._missed.wait()
-            self._missed.clear()
+            await self._key_missing.wait()
+            self._key_missing.clear()
             if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
                 await self._fetch_root_key()
 
@@ -116,7 +118,7 @@ class RootKeyDistributor:
         try:
             if request.header.get(KIND) == NEXT_ROOT_KEY[KIND]:
                 self._barrier.keys.import_root_key(request.payload)
-                self._heard = time.monotonic()
+                self._received_at = time.monotonic()
             elif not await self._send_key_message(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):
                 raise ForwardRejected("this member does not accept the root key at its address")
         except StorageError as error:
@@ -125,16 +127,16 @@ class RootKeyDistributor:
 
     async def _fetch_root_key(self) -> None:
         """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
-        barrier, log, own = self._barrier, self._store.log, self._store.settings.node_id
+        barrier, log, own_id = self._barrier, self._store.log, self._store.settings.node_id
         started_at = time.monotonic()
         while barrier.keys.is_behind:
-            if time.monotonic() - max(started_at, self._heard) > SEARCH_TIMEOUT_SECONDS:
-                self._lost("no member provides the current root key")
+            if time.monotonic() - max(started_at, self._received_at) > SEARCH_TIMEOUT_SECONDS:
+                self._on_failure("no member provides the current root key")
                 return
-            for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
-                if node_id != own and await self._send_key_message(node_id, ROOT_KEY_REQUEST, b""):
+            for node_id in sorted(log.members.addresses, key=lambda member: member != log.leader):
+                if node_id != own_id and await self._send_key_message(node_id, ROOT_KEY_REQUEST, b""):
                     break  # the received key may be for a keyring that has not been replicated yet
-            await asyncio.sleep(_PAUSE_SECONDS)
+            await asyncio.sleep(_RETRY_SECONDS)
         _log.info("root key received from another member")
 
     async def _send_key_message(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:

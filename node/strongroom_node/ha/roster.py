@@ -8,7 +8,7 @@ import platform
 from collections.abc import Callable
 from typing import Any, Final
 
-from msgspec import DecodeError, Struct, msgpack
+from msgspec import DecodeError, Struct, field, msgpack
 from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest
@@ -20,19 +20,16 @@ TEXT_CHARACTERS_MAX: Final = 512
 
 
 class NodeRecord(Struct, frozen=True, kw_only=True):
-    """A node's API and cluster addresses, hostname and version. A `non_voter` is never promoted.
-
-    `trusts` is the latest cluster CA that the node trusts, and `shows` is the CA that signed its certificate.
-    """
+    """A node's API and cluster addresses, hostname and version. A `non_voter` is never promoted."""
 
     api_address: str = ""
     cluster_address: str = ""
     hostname: str = ""
     version: str = ""
     non_voter: bool = False
-    trusts: str = ""
+    trusted_ca: str = field(name="trusts", default="")
     """The name of the latest cluster CA that the node trusts."""
-    shows: str = ""
+    issuing_ca: str = field(name="shows", default="")
     """The name of the cluster CA that signed the node's certificate."""
 
 
@@ -45,8 +42,8 @@ def is_valid_record(record: NodeRecord) -> bool:
             record.cluster_address,
             record.hostname,
             record.version,
-            record.trusts,
-            record.shows,
+            record.trusted_ca,
+            record.issuing_ca,
         )
     )
 
@@ -62,14 +59,14 @@ def decode_echo(payload: bytes) -> NodeRecord:
     return record
 
 
-def format_node(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dict[str, Any]:
-    """Format a node for `sys/ha-status`. `heard_at` is its last echo in Unix seconds, or None if unknown."""
+def format_node(record: NodeRecord, last_echo_at: float | None, *, is_active: bool) -> dict[str, Any]:
+    """Format a node for `sys/ha-status`. `last_echo_at` is its last echo in Unix seconds, or None if unknown."""
     return {
         "hostname": record.hostname,
         "api_address": record.api_address,
         "cluster_address": record.cluster_address,
         "active_node": is_active,
-        "last_echo": None if heard_at is None else format_micros(micros(heard_at)),
+        "last_echo": None if last_echo_at is None else format_micros(micros(last_echo_at)),
         "version": record.version,
         "upgrade_version": record.version,
         "redundancy_zone": "",
@@ -102,7 +99,7 @@ class Roster:
     def __init__(self, barrier: Barrier, monotonic: Callable[[], float]) -> None:
         self._view = barrier.view("core/raft/nodes/")
         self._monotonic = monotonic
-        self._heard: dict[str, float] = {}
+        self._echo_times: dict[str, float] = {}
 
     def find(self, node_id: str) -> NodeRecord:
         """Return a node's record, or an empty record if there is none."""
@@ -117,7 +114,7 @@ class Roster:
 
         The stored `non_voter` flag is preserved, because an operator sets it.
         """
-        self._heard[node_id] = self._monotonic()
+        self._echo_times[node_id] = self._monotonic()
         with self._view.transaction() as tx:
             stored = tx.get_checked(node_id, _decode_record)
             record = reported_record if stored is None else replace(reported_record, non_voter=stored.non_voter)
@@ -135,19 +132,19 @@ class Roster:
 
     async def delete_record(self, node_id: str) -> None:
         """Delete the record of a removed node."""
-        self._heard.pop(node_id, None)
+        self._echo_times.pop(node_id, None)
         with self._view.transaction() as tx:
             tx.delete(node_id)
         await tx.commit()
 
     def silence_seconds(self, node_id: str) -> float | None:
         """Return the time since a node's last echo, or None if it has sent none since this node became active."""
-        heard = self._heard.get(node_id)
-        return None if heard is None else self._monotonic() - heard
+        last_echo_at = self._echo_times.get(node_id)
+        return None if last_echo_at is None else self._monotonic() - last_echo_at
 
     def reset_echo_times(self) -> None:
         """Clear the echo times when this node becomes active."""
-        self._heard.clear()
+        self._echo_times.clear()
 
 
 def _decode_record(packed: bytes) -> NodeRecord:

@@ -46,7 +46,7 @@ class _WireRequest(Call, array_like=True):
 
 
 _decode: Final = msgspec.msgpack.Decoder(_WireRequest).decode
-_SHORTEST: Final = b"\x9f"
+_FIRST_RELEASE_HEADER: Final = b"\x9f"
 """The msgpack header of a 15-element array, the field count of the first release. Longer arrays have a greater one."""
 
 
@@ -56,14 +56,14 @@ def encode_request(request: Request) -> bytes:
     CREATE is sent as UPDATE, because the node that writes decides between them. If a write's body is a JSON object, its
     fields are not sent separately, and the receiver decodes the body. The same applies to a body without fields.
     """
-    sent = _WireRequest(*[getattr(request, name) for name in _WireRequest.__struct_fields__])
+    wire_request = _WireRequest(*[getattr(request, name) for name in _WireRequest.__struct_fields__])
     if request.operation is Operation.CREATE:
-        sent.operation = Operation.UPDATE
+        wire_request.operation = Operation.UPDATE
     if _is_in_body(request):
-        sent.data = None
-    sent.headers = [(str(name), value) for name, value in request.headers.items()]
+        wire_request.data = None
+    wire_request.headers = [(str(name), value) for name, value in request.headers.items()]
     try:
-        packed = _encode(sent)
+        packed = _encode(wire_request)
     except (ValueError, TypeError, OverflowError, RecursionError) as error:
         raise WireInvalid("a request cannot be sent to another node") from error
     if len(packed) > PAYLOAD_BYTES_MAX:
@@ -71,29 +71,29 @@ def encode_request(request: Request) -> bytes:
     return packed
 
 
-def decode_request(data: bytes, leave: Callable[[bytes, str], DeferredBody] | None = None) -> Request:
+def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody] | None = None) -> Request:
     """Decode the output of `encode_request` into a request for the pipeline. Raises WireInvalid.
 
-    A body that holds the fields is passed undecoded to `leave`, because its sender is not authenticated yet. Without
-    `leave`, it is decoded here.
+    A body that holds the fields is passed undecoded to `defer_body`, because its sender is not authenticated yet.
+    Without `defer_body`, it is decoded here.
     """
     if len(data) > PAYLOAD_BYTES_MAX:
         raise WireInvalid("a forwarded request is too large")
-    if data[:1] < _SHORTEST:
+    if data[:1] < _FIRST_RELEASE_HEADER:
         raise WireInvalid("a forwarded request has a wrong shape")
     try:
-        sent = _decode(data)
-        fields = sent.data
-        if fields is None and leave is not None:
+        wire_request = _decode(data)
+        fields = wire_request.data
+        if fields is None and defer_body is not None:
             fields = {}
         elif fields is None:
-            fields = msgspec.json.decode(sent.body, type=dict[str, Any])
+            fields = msgspec.json.decode(wire_request.body, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise WireInvalid("a forwarded request has a wrong shape") from error
-    request = Request(*msgspec.structs.astuple(sent))
-    request.data, request.headers = fields, CIMultiDictProxy(CIMultiDict(sent.headers))
-    if sent.data is None and leave is not None:
-        request.unread = leave(sent.body, request.headers.get("Content-Type", ""))
+    request = Request(*msgspec.structs.astuple(wire_request))
+    request.data, request.headers = fields, CIMultiDictProxy(CIMultiDict(wire_request.headers))
+    if wire_request.data is None and defer_body is not None:
+        request.unread = defer_body(wire_request.body, request.headers.get("Content-Type", ""))
     return request
 
 

@@ -11,25 +11,25 @@ _CHARACTERS: Final = {
     **dict.fromkeys("'‘’‚´", 'a string needs double quotes, "'),  # noqa: RUF001 -- intentional
     "`": "a fence of Markdown does not belong to the text",
 }
-_OF_HCL: Final = {
+_HCL_HINTS: Final = {
     ":": "a value comes after =, the settings of a block in { }; YAML is not read",
     "/": "a path needs double quotes",
 }
-_OF_JSON: Final = dict.fromkeys("/#", "JSON has no comments")
+_JSON_HINTS: Final = dict.fromkeys("/#", "JSON has no comments")
 _COMMENTS: Final = re.compile(r"(?:\s|(?:#|//)[^\n]*|/\*(?s:.*?)\*/)*+")
 
 
-def find_syntax_hint(text: str, at: int, *, is_json: bool) -> str:
+def find_syntax_hint(text: str, offset: int, *, is_json: bool) -> str:
     """Return a hint about the character or word at an offset, or an empty string if there is none."""
-    char = text[at : at + 1]
-    if match := _WORD.match(text, at):
+    char = text[offset : offset + 1]
+    if match := _WORD.match(text, offset):
         word = match[0].lower()
         if word in _CONSTANTS and word != match[0]:
             return f"{word} is written small"
         return "" if word in _CONSTANTS else "a text needs double quotes"
-    if char == "{" and not is_json and (match := _COMMENTS.match(text, 0, at + 1)) and match.end() == at:
+    if char == "{" and not is_json and (match := _COMMENTS.match(text, 0, offset + 1)) and match.end() == offset:
         return "if this is JSON: it has no comments, and begins with {"
-    hint = _CHARACTERS.get(char) or (_OF_JSON if is_json else _OF_HCL).get(char)
+    hint = _CHARACTERS.get(char) or (_JSON_HINTS if is_json else _HCL_HINTS).get(char)
     if hint is None and char and char not in '[]{}",=:+-.<' and not char.isdigit():
         hint = f"the character {json.dumps(char, ensure_ascii=not char.isprintable())} means nothing here"
     return hint or ""

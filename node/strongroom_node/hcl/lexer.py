@@ -47,13 +47,24 @@ _DIGITS_MAX: Final = 64
 
 
 class Lexer:
-    """A token stream: `next` returns a token's type, `value` holds its value, and `at` and `end` its offsets.
+    """A token stream: `next` returns a token's type, `value` holds its value, and `offset` and `end` its offsets.
 
     At the end of the input, `next` keeps returning EOF, one column further each time, like the original scanner.
     """
 
-    __slots__ = ("_eof_steps", "_is_json", "_kind", "_match", "_symbols", "_text", "_tokens_left", "at", "end",
-                 "source", "value")  # fmt: skip
+    __slots__ = (
+        "_eof_steps",
+        "_is_json",
+        "_kind",
+        "_match",
+        "_symbols",
+        "_text",
+        "_tokens_left",
+        "end",
+        "offset",
+        "source",
+        "value",
+    )  # fmt: skip
 
     def __init__(self, text: str, limits: Limits, *, is_json: bool = False) -> None:
         self._is_json = is_json
@@ -62,7 +73,7 @@ class Lexer:
             lines = lines.replace("\r", "\n")  # CR line endings: a comment would run to the end of the input
         self.source = Source(lines)
         self._text = self.source.text
-        self.at = self.end = 0
+        self.offset = self.end = 0
         self.value: str | int | float | bool | None = None
         if len(text) > limits.size_max:
             raise self.build_error(f"text is longer than {limits.size_max} characters")
@@ -82,18 +93,18 @@ class Lexer:
         self.end = end = match.end()
         self._tokens_left -= 1
         if group == _SYMBOL:
-            self.at = end - 1
+            self.offset = end - 1
             kind = self._symbols[word]
         elif group == _PLAIN_STRING:
-            self.at = end - len(word) - 2
+            self.offset = end - len(word) - 2
             self.value = word
             kind = "STRING"
         elif group == _WORD:
-            self.at = end - len(word)
+            self.offset = end - len(word)
             self.value = _BOOLS.get(word, word)
             kind = "IDENT" if self.value is word else "BOOL"
         else:
-            self.at = end - len(word)
+            self.offset = end - len(word)
             self.value = int(word)
             kind = "NUMBER"
         if self._tokens_left < 0:
@@ -101,29 +112,29 @@ class Lexer:
         self._kind = kind
         return kind
 
-    def build_error(self, reason: str, at: int | None = None) -> HCLError:
-        """Create an error at the current token, or at the offset `at`."""
-        return HCLError(self.source.position(self.at if at is None else at), reason)
+    def build_error(self, reason: str, offset: int | None = None) -> HCLError:
+        """Create an error at the current token, or at the `offset`."""
+        return HCLError(self.source.position(self.offset if offset is None else offset), reason)
 
     def build_unexpected_token_error(self, reason: str) -> HCLError:
         """Create an error for an illegal or unexpected token, with a hint about the likely cause."""
         return HCLError(
-            self.source.position(self.at), reason, find_syntax_hint(self._text, self.at, is_json=self._is_json)
+            self.source.position(self.offset), reason, find_syntax_hint(self._text, self.offset, is_json=self._is_json)
         )
 
     def _scan_slow_path(self) -> TokenType:
         """Scan a token that the fast pattern did not match."""
         text, before = self._text, self.end
         self._skip_blank()
-        self.at = at = self.end
-        if at >= len(text):
-            if before == at and self._kind in ("IDENT", "NUMBER", "FLOAT", "BOOL"):
+        self.offset = offset = self.end
+        if offset >= len(text):
+            if before == offset and self._kind in ("IDENT", "NUMBER", "FLOAT", "BOOL"):
                 self._eof_steps = 1  # the original scanner counts the character that terminates such a token
             self._kind = "EOF"
-            self.at = at + self._eof_steps
+            self.offset = offset + self._eof_steps
             self._eof_steps += 1
             return "EOF"
-        if self._match(text, at) is not None:
+        if self._match(text, offset) is not None:
             return self.next()
         self._tokens_left -= 1
         if self._tokens_left < 0:
@@ -132,9 +143,9 @@ class Lexer:
         return self._kind
 
     def _skip_blank(self) -> None:
-        text, blank = self._text, _JSON_BLANK if self._is_json else _BLANK
+        text, blank_pattern = self._text, _JSON_BLANK if self._is_json else _BLANK
         while True:
-            match = blank.match(text, self.end)
+            match = blank_pattern.match(text, self.end)
             if match is not None and match.end() > self.end:
                 self.end = match.end()
             elif not self._is_json and text.startswith("/*", self.end):
@@ -150,23 +161,23 @@ class Lexer:
         return kind
 
     def _token(self) -> TokenType:
-        text, at = self._text, self.at
-        char = text[at]
+        text, offset = self._text, self.offset
+        char = text[offset]
         if char == '"':
             return self._scan_string()
         if char == "<":
             return self._scan_heredoc()
-        if match := _NUMBER.match(text, at):
+        if match := _NUMBER.match(text, offset):
             is_float = bool(match[1] or match[2] or match[0].lstrip("-").startswith("."))
             return self._number(match[0], is_float, match.end())
         return self._scan_symbol()
 
     def _scan_symbol(self) -> TokenType:
-        char = self._text[self.at]
+        char = self._text[self.offset]
         if char not in self._symbols:
             reasons = {"/": "expected '/' for comment", "\0": "unexpected null character (0x00)"}
             raise self.build_unexpected_token_error(reasons.get(char, "illegal char"))
-        return self._accept_token(self._symbols[char], None, self.at + 1)
+        return self._accept_token(self._symbols[char], None, self.offset + 1)
 
     def _number(self, text: str, is_float: bool, end: int) -> TokenType:
         if len(text) > _DIGITS_MAX:
@@ -188,29 +199,29 @@ class Lexer:
         """Scan a string that contains escapes or `${...}`."""
         end = self._find_string_end()
         try:
-            value = decode_string(self._text[self.at + 1 : end - 1])
+            value = decode_string(self._text[self.offset + 1 : end - 1])
         except EscapeInvalid as error:
-            raise self.build_error(str(error), self.at + 1 + error.offset) from None
+            raise self.build_error(str(error), self.offset + 1 + error.offset) from None
         except ValueError as error:
             raise self.build_error(str(error)) from None
         return self._accept_token("STRING", value, end)
 
     def _find_string_end(self) -> int:
         """Return the offset after the closing quote. Quotes and newlines inside `${...}` do not close the string."""
-        text, at, braces = self._text, self.at + 1, 0
+        text, offset, braces = self._text, self.offset + 1, 0
         while True:
-            if match := _STRING_STEP.match(text, at):
-                at = match.end()
-            char = text[at : at + 1]
+            if match := _STRING_STEP.match(text, offset):
+                offset = match.end()
+            char = text[offset : offset + 1]
             if char == "" or (char == "\n" and braces == 0):
-                raise self.build_error("literal not terminated", at)
-            at += 1
+                raise self.build_error("literal not terminated", offset)
+            offset += 1
             if char == '"' and braces == 0:
-                return at
+                return offset
             if char == "\\":
-                at += 1
-            elif char == "$" and braces == 0 and text.startswith("{", at):
-                braces, at = 1, at + 1
+                offset += 1
+            elif char == "$" and braces == 0 and text.startswith("{", offset):
+                braces, offset = 1, offset + 1
             elif char == "{" and braces > 0:
                 braces += 1
             elif char == "}" and braces > 0:
@@ -218,7 +229,7 @@ class Lexer:
 
     def _scan_heredoc(self) -> TokenType:
         text = self._text
-        head = _HEREDOC_HEAD.match(text, self.at)
+        head = _HEREDOC_HEAD.match(text, self.offset)
         if head is None:
             raise self.build_error("heredoc expected second '<', didn't see it")
         if text[head.end() : head.end() + 1] == "":
@@ -227,22 +238,22 @@ class Lexer:
             raise self.build_error("invalid characters in heredoc anchor")
         if not head[2]:
             raise self.build_error("zero-length heredoc anchor")
-        start = at = head.end() + 1
+        start = offset = head.end() + 1
         while True:
-            newline = text.find("\n", at)
+            newline = text.find("\n", offset)
             end = len(text) if newline < 0 else newline
-            if text[at:end].strip(" \t\r\v\f") == head[2] and text[at:end].rstrip("\r").endswith(head[2]):
+            if text[offset:end].strip(" \t\r\v\f") == head[2] and text[offset:end].rstrip("\r").endswith(head[2]):
                 break
             if newline < 0:
                 raise self.build_error("heredoc not terminated")
-            at = newline + 1
-        value = decode_heredoc(text[start:at], text[at:end].rstrip("\r").removesuffix(head[2]), head[1] == "-")
+            offset = newline + 1
+        value = decode_heredoc(text[start:offset], text[offset:end].rstrip("\r").removesuffix(head[2]), head[1] == "-")
         return self._accept_token("HEREDOC", value, end)
 
     def _scan_json_token(self) -> TokenType:
-        text, at = self._text, self.at
-        if text[at] == '"':
-            match = _JSON_STRING.match(text, at)
+        text, offset = self._text, self.offset
+        if text[offset] == '"':
+            match = _JSON_STRING.match(text, offset)
             if match is None:
                 raise self.build_error("literal not terminated")
             try:
@@ -250,9 +261,9 @@ class Lexer:
             except ValueError as error:
                 raise self.build_error(str(error)) from None
             return self._accept_token("STRING", value, match.end())
-        if match := _JSON_NUMBER.match(text, at):
+        if match := _JSON_NUMBER.match(text, offset):
             return self._number(match[0], bool(match[1] or match[2]), match.end())
-        if match := _JSON_WORD.match(text, at):
+        if match := _JSON_WORD.match(text, offset):
             if match[0] == "null":
                 return self._accept_token("NULL", None, match.end())
             return self._accept_token("BOOL", match[0] == "true", match.end())

@@ -7,16 +7,16 @@ from strongroom_node.hcl.tree import Item, Kind, ListValue, Literal, ObjectValue
 
 
 class Block(NamedTuple):
-    """One `name "label" ... { body }` block. `labels` may be empty; `begin` is the node at which the block starts."""
+    """One `name "label" ... { body }` block. `labels` may be empty; `start` is the node at which the block starts."""
 
     labels: tuple[str, ...]
     body: ObjectValue
-    begin: Item | Value
+    start: Item | Value
 
     @property
     def position(self) -> Position:
         """Return the position at which the block starts."""
-        return self.begin.position
+        return self.start.position
 
 
 def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
@@ -34,7 +34,7 @@ def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
         yield from _unfold_blocks(block_labels, item.value, labels - len(block_labels), item)
 
 
-def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, begin: Item | Value) -> Iterator[Block]:
+def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, start: Item | Value) -> Iterator[Block]:
     if isinstance(value, ListValue):
         for part in value.items:
             yield from _unfold_blocks(labels, part, missing, part)
@@ -42,7 +42,7 @@ def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, begin: I
     if not isinstance(value, ObjectValue):
         return
     if missing <= 0 or not value.items or not all(_holds_objects(item) for item in value.items):
-        yield Block(labels, value, begin)
+        yield Block(labels, value, start)
         return
     for item in value.items:
         block_labels = tuple(key.text for key in item.keys)
@@ -70,18 +70,18 @@ def plain_value(value: Value) -> Any:
 def to_plain(tree: ObjectValue) -> dict[str, Any]:
     """Convert a tree to dicts and lists. A label becomes a nested dict, and a repeated name a list of its values."""
     plain_object: dict[str, Any] = {}
-    repeated: set[str] = set()
+    repeated_names: set[str] = set()
     for item in tree.items:
         value = plain_value(item.value)
         for key in reversed(item.keys[1:]):
             value = {key.text: value}
         if item.name not in plain_object:
             plain_object[item.name] = value
-        elif item.name in repeated:
+        elif item.name in repeated_names:
             plain_object[item.name].append(value)
         else:
             plain_object[item.name] = [plain_object[item.name], value]
-            repeated.add(item.name)
+            repeated_names.add(item.name)
     return plain_object
 
 

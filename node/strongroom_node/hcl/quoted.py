@@ -31,16 +31,16 @@ def decode_string(body: str) -> str:
     `${...}` is kept verbatim, including escapes. Raises EscapeInvalid, or another ValueError for invalid UTF-8.
     """
     decoded = bytearray()
-    at = 0
-    while at < len(body):
-        fragment = _FRAGMENT.match(body, at)
+    offset = 0
+    while offset < len(body):
+        fragment = _FRAGMENT.match(body, offset)
         if fragment is None:
-            raise EscapeInvalid(at + 1)
-        kind, start, at = fragment.lastgroup, at, fragment.end()
+            raise EscapeInvalid(offset + 1)
+        kind, start, offset = fragment.lastgroup, offset, fragment.end()
         if kind == "open":
-            end = _find_interpolation_end(body, at)
+            end = _find_interpolation_end(body, offset)
             decoded += body[fragment.start() : end].encode()
-            at = end
+            offset = end
         elif kind in ("text", "dollar"):
             decoded += fragment[0].encode()
         elif kind == "simple":
@@ -57,9 +57,9 @@ def decode_string(body: str) -> str:
         raise ValueError("illegal UTF-8 encoding") from None
 
 
-def _find_interpolation_end(body: str, at: int) -> int:
+def _find_interpolation_end(body: str, offset: int) -> int:
     depth = 1
-    for brace in _BRACE.finditer(body, at):
+    for brace in _BRACE.finditer(body, offset):
         depth += 1 if brace[0] == "{" else -1
         if depth == 0:
             return brace.end()

@@ -37,9 +37,9 @@ class _Scanner:
 
     def _build_literal(self, kind: Kind) -> Literal:
         lexer = self._lexer
-        value, at = lexer.value, lexer.at
-        text = value if isinstance(value, str) else self._source.text[at : lexer.end]
-        return Literal(kind, value, text, at, self._source)
+        value, offset = lexer.value, lexer.offset
+        text = value if isinstance(value, str) else self._source.text[offset : lexer.end]
+        return Literal(kind, value, text, offset, self._source)
 
     def _descend(self) -> None:
         self._depth_left -= 1
@@ -48,9 +48,9 @@ class _Scanner:
 
     def _build_token_error(self, kind: TokenType) -> HCLError:
         lexer = self._lexer
-        position = self._source.position(lexer.at)
+        position = self._source.position(lexer.offset)
         return lexer.build_unexpected_token_error(
-            f"Unknown token: {position} {kind} {self._source.text[lexer.at : lexer.end]}"
+            f"Unknown token: {position} {kind} {self._source.text[lexer.offset : lexer.end]}"
         )
 
 
@@ -78,10 +78,10 @@ class _Reader(_Scanner):
         lexer = self._lexer
         keys: list[Key] = []
         while kind in ("IDENT", "STRING"):
-            keys.append(Key(str(lexer.value), lexer.at, lexer.end, self._source))
+            keys.append(Key(str(lexer.value), lexer.offset, lexer.end, self._source))
             kind = lexer.next()
         if kind == "ASSIGN" and len(keys) == 1:
-            assigned_at = lexer.at
+            assigned_at = lexer.offset
             return Item(tuple(keys), self._value(), assigned_at)
         if kind == "LBRACE" and keys:
             return Item(tuple(keys), self._parse_object(), -1)
@@ -104,15 +104,15 @@ class _Reader(_Scanner):
 
     def _parse_object(self) -> ObjectValue:
         self._descend()
-        at = self._lexer.at
+        offset = self._lexer.offset
         items = self._parse_items("RBRACE")
         self._depth_left += 1
-        return ObjectValue(items, at, self._source)
+        return ObjectValue(items, offset, self._source)
 
     def _list(self) -> ListValue:
         self._descend()
         lexer = self._lexer
-        at = lexer.at
+        offset = lexer.offset
         items: list[Value] = []
         needs_comma = False
         while (kind := lexer.next()) != "RBRACK":
@@ -132,7 +132,7 @@ class _Reader(_Scanner):
             else:
                 raise lexer.build_unexpected_token_error(f"unexpected token while parsing list: {kind}")
         self._depth_left += 1
-        return ListValue(tuple(items), at, self._source)
+        return ListValue(tuple(items), offset, self._source)
 
 
 def _describe_item_error(kind: TokenType, keys: list[Key]) -> str:
@@ -141,8 +141,8 @@ def _describe_item_error(kind: TokenType, keys: list[Key]) -> str:
     if kind == "LBRACE":
         return "expected: IDENT | STRING got: LBRACE"
     if kind in ("EOF", "RBRACE") and keys:
-        shown = " ".join(key.raw for key in keys)
-        return f"key '{shown}' expected start of object ('{{') or assignment ('=')"
+        key_text = " ".join(key.raw for key in keys)
+        return f"key '{key_text}' expected start of object ('{{') or assignment ('=')"
     return f"expected: IDENT | STRING | ASSIGN | LBRACE got: {kind}"
 
 
@@ -172,17 +172,17 @@ class _JSONReader(_Scanner):
     def _parse_object(self) -> ObjectValue:
         self._descend()
         lexer = self._lexer
-        at = lexer.at
+        offset = lexer.offset
         items: list[Item] = []
         kind = lexer.next()
         while kind != "RBRACE":
             if kind != "STRING":
                 raise lexer.build_unexpected_token_error(f"expected: STRING got: {kind}")
-            key = Key(str(lexer.value), lexer.at, lexer.end, self._source)
+            key = Key(str(lexer.value), lexer.offset, lexer.end, self._source)
             kind = lexer.next()
             if kind != "COLON":
                 raise lexer.build_unexpected_token_error(f"expected: COLON got: {kind}")
-            colon = lexer.at
+            colon = lexer.offset
             items.append(Item((key,), self._value(lexer.next()), colon))
             kind = lexer.next()
             if kind == "COMMA":
@@ -190,12 +190,12 @@ class _JSONReader(_Scanner):
             elif kind != "RBRACE":
                 raise lexer.build_unexpected_token_error(f"object expected closing RBRACE got: {kind}")
         self._depth_left += 1
-        return ObjectValue(tuple(items), at, self._source, is_json=True)
+        return ObjectValue(tuple(items), offset, self._source, is_json=True)
 
     def _list(self) -> ListValue:
         self._descend()
         lexer = self._lexer
-        at = lexer.at
+        offset = lexer.offset
         items: list[Value] = []
         kind = lexer.next()
         while kind != "RBRACK":
@@ -206,4 +206,4 @@ class _JSONReader(_Scanner):
             elif kind != "RBRACK":
                 raise lexer.build_unexpected_token_error(f"error parsing list, expected comma or list end, got: {kind}")
         self._depth_left += 1
-        return ListValue(tuple(items), at, self._source)
+        return ListValue(tuple(items), offset, self._source)

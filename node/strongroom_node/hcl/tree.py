@@ -42,15 +42,15 @@ class Source:
         self.text = text
         self._starts: list[int] = []
 
-    def position(self, at: int) -> Position:
+    def position(self, offset: int) -> Position:
         """Return the line and column of an offset. An offset past the end extends the last line."""
         if not self._starts:
             self._starts = [0, *(newline.end() for newline in re.finditer("\n", self.text))]
-        line = bisect_right(self._starts, at)
-        return Position(line, at - self._starts[line - 1] + 1)
+        line = bisect_right(self._starts, offset)
+        return Position(line, offset - self._starts[line - 1] + 1)
 
 
-_NOWHERE: Final = Source("")
+_NO_SOURCE: Final = Source("")
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,51 +86,51 @@ class _Node(msgspec.Struct, frozen=True, gc=False):
 class Literal(_Node, frozen=True, gc=False):
     """A scalar. `text` is the original notation of a number or boolean, or the value of a string.
 
-    A literal that does not come from a document may carry its own position in `at`.
+    A literal that does not come from a document may carry its own position in `offset`.
     """
 
     kind: Kind
     value: str | int | float | bool | None
     text: str
-    at: int | Position = 0
-    source: Source = _NOWHERE
+    offset: int | Position = msgspec.field(name="at", default=0)
+    source: Source = _NO_SOURCE
 
     @property
     def position(self) -> Position:
         """Return the position at which the literal starts."""
-        return self.at if isinstance(self.at, Position) else self.source.position(self.at)
+        return self.offset if isinstance(self.offset, Position) else self.source.position(self.offset)
 
 
 class ListValue(_Node, frozen=True, gc=False):
     """A list, in order."""
 
     items: "tuple[Value, ...]"
-    at: int
+    offset: int = msgspec.field(name="at")
     source: Source
 
     @property
     def position(self) -> Position:
         """Return the position at which the list starts."""
-        return self.source.position(self.at)
+        return self.source.position(self.offset)
 
 
 class Key(_Node, frozen=True, gc=False):
-    """One name before a value: a word or a quoted string, from `at` to `end`."""
+    """One name before a value: a word or a quoted string, from `offset` to `end`."""
 
     text: str
-    at: int
+    offset: int = msgspec.field(name="at")
     end: int
     source: Source
 
     @property
     def raw(self) -> str:
         """Return the key as written, including its quotes."""
-        return self.source.text[self.at : self.end]
+        return self.source.text[self.offset : self.end]
 
     @property
     def position(self) -> Position:
         """Return the position at which the key starts."""
-        return self.source.position(self.at)
+        return self.source.position(self.offset)
 
 
 class Item(_Node, frozen=True, gc=False):
@@ -160,14 +160,14 @@ class ObjectValue(_Node, frozen=True, gc=False):
     """An object's items in source order. A repeated name appears once per occurrence."""
 
     items: tuple[Item, ...]
-    at: int
+    offset: int = msgspec.field(name="at")
     source: Source
     is_json: bool = False
 
     @property
     def position(self) -> Position:
         """Return the position at which the object starts."""
-        return self.source.position(self.at)
+        return self.source.position(self.offset)
 
     def find(self, name: str) -> "Value | None":
         """Return the value of the last unlabeled item called `name`, which takes precedence, or None."""

@@ -24,11 +24,11 @@ def build_exception_response(
 def _build_response(error: Exception, request_id: str, target: str) -> EncodedResponse:
     if isinstance(error, RedirectToActive):
         return EncodedResponse(307, headers={"Location": error.address.rstrip("/") + target})
-    mapped = map_error_to_status(error)
-    if mapped is None:
+    mapping = map_error_to_status(error)
+    if mapping is None:
         _log.error("request failed", error=type(error).__name__, at=_locate_error(error), request_id=request_id)
         return build_error_response(500, (INTERNAL_ERROR,))
-    status, messages = mapped
+    status, messages = mapping
     data = getattr(error, "data", None)
     if data is not None:
         return build_json_response({"errors": list(messages), "data": data}, status)

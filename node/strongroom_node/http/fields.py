@@ -87,8 +87,8 @@ def decode_checked_body(body: bytes, content_type: str) -> dict[str, Any]:
 def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
     """Decode an object that is too short to exceed the limits. Return None if the full checks are needed."""
     size = len(body)
-    is_within = size <= min(_SHORT_BYTES, limits.strings or size, limits.entries or size)
-    if not is_within or body[:1] != b"{" or _is_deep(body, limits.depth):
+    is_within_limits = size <= min(_SHORT_BYTES, limits.strings or size, limits.entries or size)
+    if not is_within_limits or body[:1] != b"{" or _is_deep(body, limits.depth):
         return None
     try:
         value: dict[str, Any] = _decode(body)
@@ -97,17 +97,17 @@ def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | Non
     return value
 
 
-def _is_deep(body: bytes, most: int) -> bool:
-    return count(body, b"{", most + 1) + count(body, b"[", most + 1) > most
+def _is_deep(body: bytes, depth_max: int) -> bool:
+    return count(body, b"{", depth_max + 1) + count(body, b"[", depth_max + 1) > depth_max
 
 
 def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
     if not body:
         return {}
     if not body.startswith(b"{"):
-        bare = body.strip()
-        if not bare.startswith(b"{"):
-            body = bare
+        stripped = body.strip()
+        if not stripped.startswith(b"{"):
+            body = stripped
             if len(body) > _NO_OBJECT_BYTES_MAX:
                 raise WireError(400, _NO_OBJECT)
     try:
@@ -126,8 +126,8 @@ def _describe_error(error: Exception) -> str:
     text = str(error)
     if "truncated" in text:
         return "unexpected EOF"
-    at = text.rfind("(byte ")
-    return f"invalid JSON at {text[at + 1 : -1]}" if at >= 0 else "invalid JSON"
+    offset = text.rfind("(byte ")
+    return f"invalid JSON at {text[offset + 1 : -1]}" if offset >= 0 else "invalid JSON"
 
 
 def _read_form(body: bytes, bytes_max: int) -> dict[str, Any]:

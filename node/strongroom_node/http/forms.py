@@ -9,7 +9,7 @@ FIELDS_MAX: Final = 256
 UNAUTHENTICATED_BYTES_MAX: Final = 128 << 10
 """Size limit for an unauthenticated form. Its escapes take four times as long to decode as JSON's."""
 
-_FAULTY_ESCAPES_MAX: Final = 4096
+_INVALID_ESCAPES_MAX: Final = 4096
 """Limit on escapes in input with a stray `%`, which is preserved. Browsers never send one, but people do."""
 
 _TO_QUOTED_PRINTABLE: Final = bytes.maketrans(b"+%", b" =")
@@ -20,12 +20,15 @@ def parse_form_pairs(text: bytes) -> list[tuple[str, str]]:
     """Return the name-value pairs in order. Raises ValueError for too many pairs or invalid UTF-8."""
     if text.count(b"&") >= FIELDS_MAX:
         raise ValueError(f"more than {FIELDS_MAX} fields")
-    parted = [field.partition(b"=") for field in text.split(b"&") if field]
-    may_err = text.count(b"%") <= _FAULTY_ESCAPES_MAX
-    return [(_percent_decode(name, may_err), _percent_decode(value, may_err)) for name, _, value in parted]
+    pairs = [field.partition(b"=") for field in text.split(b"&") if field]
+    allows_invalid_escapes = text.count(b"%") <= _INVALID_ESCAPES_MAX
+    return [
+        (_percent_decode(name, allows_invalid_escapes), _percent_decode(value, allows_invalid_escapes))
+        for name, _, value in pairs
+    ]
 
 
-def _percent_decode(text: bytes, may_err: bool) -> str:
+def _percent_decode(text: bytes, allows_invalid_escapes: bool) -> str:
     """Decode percent escapes and plus signs.
 
     An unauthenticated client can send a mebibyte of `%41`, and Python has no fast decoder for that. It does have one
@@ -36,7 +39,7 @@ def _percent_decode(text: bytes, may_err: bool) -> str:
         return text.replace(b"+", b" ").decode()
     decoded = a2b_qp(text.replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
     if len(decoded) != len(text) - 2 * escapes or _BROKEN_LINE.search(text) is not None:
-        if not may_err:
+        if not allows_invalid_escapes:
             raise ValueError("an escape is broken")
         decoded = unquote_to_bytes(text.replace(b"+", b" "))
     return decoded.decode()

@@ -21,8 +21,8 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
         parsed = ip_address(host)
     except ValueError:
         return None
-    mapped = parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None
-    return mapped or parsed
+    ipv4 = parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None
+    return ipv4 or parsed
 
 
 def is_in_networks(address: str, networks: tuple[Network, ...]) -> bool:
@@ -54,10 +54,10 @@ def resolve_client_address(
     hops = [hop for value in values for hop in value.split(",")]
     if len(hops) > HOPS_MAX:
         raise WireError(400, "too many hops in x-forwarded-for")
-    at = len(hops) - 1 - rule.hop_skips
-    if at < 0:
+    hop_index = len(hops) - 1 - rule.hop_skips
+    if hop_index < 0:
         raise WireError(400, "x-forwarded-for has fewer hops than are to be skipped")
-    parsed = _parse_address(hops[at])
+    parsed = _parse_address(hops[hop_index])
     if parsed is None:
         raise WireError(400, "malformed x-forwarded-for header")
     return str(parsed), 0

@@ -53,22 +53,22 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
 
     Strings are parsed only if a plain count exceeds a limit.
     """
-    opened = quotes = commas = escapes = long = 0
+    containers = quotes = commas = escapes = long_numbers = 0
     for chunk in _split_into_chunks(body, _COUNT_CHUNK_BYTES):
-        opened += count(chunk, b"[", limits.depth + 1) + count(chunk, b"{", limits.depth + 1)
+        containers += count(chunk, b"[", limits.depth + 1) + count(chunk, b"{", limits.depth + 1)
         quotes += count(chunk, b'"', 2 * limits.strings + 1)
         commas += count(chunk, b",", limits.entries + 1)
-        long += _count_long_numbers(chunk)
+        long_numbers += _count_long_numbers(chunk)
         if len(body) > ESCAPES_MAX:
             escapes += count(chunk, b"\\", ESCAPES_MAX + 1)
             yield
     if escapes > ESCAPES_MAX:
         raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escapes")
     is_plain = (
-        opened <= limits.depth
+        containers <= limits.depth
         and (quotes <= 2 * limits.strings or not limits.strings)
-        and (max(opened, commas) <= limits.entries or not limits.entries)
-        and long <= LONG_NUMBERS_MAX
+        and (max(containers, commas) <= limits.entries or not limits.entries)
+        and long_numbers <= LONG_NUMBERS_MAX
     )
     if not is_plain:
         yield from _check_structure(body, limits)
@@ -76,44 +76,44 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
 
 def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """Check the limits precisely, ignoring characters inside strings."""
-    quotes = opened = commas = depth = long = 0
+    quotes = containers = commas = depth = long_numbers = 0
     is_escaped = is_inside = False
     for raw_chunk in _split_into_chunks(body, _SPLIT_CHUNK_BYTES):
         chunk = raw_chunk[is_escaped:]
         is_escaped = bool((len(chunk) - len(chunk.rstrip(b"\\"))) % 2)
         chunk = chunk[: len(chunk) - is_escaped]
         parts = chunk.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')
-        outside = b"".join(parts[is_inside::2])
+        outside_strings = b"".join(parts[is_inside::2])
         quotes += len(parts) - 1
         is_inside = bool(quotes % 2)
-        opened += outside.count(b"[") + outside.count(b"{")
-        commas += outside.count(b",")
-        long += _count_long_numbers(outside)
-        steps = list(accumulate(map(_STEPS.__getitem__, outside.translate(None, _NO_BRACKETS)), initial=depth))
+        containers += outside_strings.count(b"[") + outside_strings.count(b"{")
+        commas += outside_strings.count(b",")
+        long_numbers += _count_long_numbers(outside_strings)
+        steps = list(accumulate(map(_STEPS.__getitem__, outside_strings.translate(None, _NO_BRACKETS)), initial=depth))
         depth = steps[-1]
         if max(steps) > limits.depth:
             raise JSONLimitExceeded(f"nested more than {limits.depth} deep")
         if quotes > 2 * limits.strings > 0:
             raise JSONLimitExceeded(f"more than {limits.strings} strings")
-        if max(opened, commas) > limits.entries > 0:
+        if max(containers, commas) > limits.entries > 0:
             raise JSONLimitExceeded(f"more than {limits.entries} entries")
-        if long > LONG_NUMBERS_MAX:
+        if long_numbers > LONG_NUMBERS_MAX:
             raise JSONLimitExceeded(f"more than {LONG_NUMBERS_MAX} numbers of hundreds of digits")
         yield
 
 
 def check_unauthenticated_limits(body: bytes) -> None:
     """Raise JSONLimitExceeded unless an unauthenticated body is small. Delimiters inside strings count too."""
-    most = UNAUTHENTICATED_CONTAINERS_MAX + 1
-    if count(body, b"[", most) + count(body, b"{", most) >= most:
+    count_max = UNAUTHENTICATED_CONTAINERS_MAX + 1
+    if count(body, b"[", count_max) + count(body, b"{", count_max) >= count_max:
         raise JSONLimitExceeded(
             f"more than {UNAUTHENTICATED_CONTAINERS_MAX} objects and lists where no token is needed"
         )
-    most = UNAUTHENTICATED_DELIMITERS_MAX + 1
-    marks = count(body, b",", most) + count(body, b'"', 2 * most) // 2
-    if marks >= most:
+    count_max = UNAUTHENTICATED_DELIMITERS_MAX + 1
+    delimiters = count(body, b",", count_max) + count(body, b'"', 2 * count_max) // 2
+    if delimiters >= count_max:
         raise JSONLimitExceeded(f"more than {UNAUTHENTICATED_DELIMITERS_MAX} entries where no token is needed")
-    if marks > UNAUTHENTICATED_DENSE_DELIMITERS and len(body) > UNAUTHENTICATED_DENSE_BYTES_MAX:
+    if delimiters > UNAUTHENTICATED_DENSE_DELIMITERS and len(body) > UNAUTHENTICATED_DENSE_BYTES_MAX:
         raise JSONLimitExceeded(
             f"more than {UNAUTHENTICATED_DENSE_DELIMITERS} entries in a large body where no token is needed"
         )
@@ -132,5 +132,5 @@ def _split_into_chunks(body: bytes, size: int) -> Iterator[bytes]:
     if len(body) <= size:
         yield body
     else:
-        for at in range(0, len(body), size):
-            yield body[at : at + size]
+        for offset in range(0, len(body), size):
+            yield body[offset : offset + size]

@@ -41,7 +41,7 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
         raise WireError(405, verbs=["GET", "HEAD"])
     fields = parse_query(query)
     codes = {name: _read_status_code(fields, name, default) for name, default in _CODES.items()} if fields else _CODES
-    standby_is_fine = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
+    is_standby_ok = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
     state = core.health()
     if core.cluster.is_removed:
         status = codes["removedcode"]
@@ -54,7 +54,7 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
         status = codes["sealedcode"]  # to clients, it is as unusable as a sealed node
     elif state.get("replication_dr_mode") == "secondary":
         status = codes["performancestandbycode" if state["performance_standby"] else "drsecondarycode"]
-    elif state["standby"] and not standby_is_fine:
+    elif state["standby"] and not is_standby_ok:
         status = codes["standbycode"]
     else:
         status = codes["activecode"]
@@ -91,13 +91,13 @@ def is_local_client(caller: str, local_address: object) -> bool:
     return not caller or caller == own_address or is_in_networks(caller, _LOOPBACK)
 
 
-def require_local_client(core: "Core", *, is_here: bool) -> None:
+def require_local_client(core: "Core", *, is_local: bool) -> None:
     """Raise WireError 403 if a remote client requests that an uninitialized node join a cluster.
 
     Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
     use the responses to probe its network (SSRF).
     """
-    if not is_here and not core.seal_manager.is_initialized:
+    if not is_local and not core.seal_manager.is_initialized:
         raise WireError(403, "a join request must come from the node's own machine; otherwise configure retry_join")
 
 
@@ -135,9 +135,11 @@ async def handle_ceremony(
     was_sealed = core.seal_manager.is_sealed
     result = await endpoints.handle_ceremony_request(core.seal_manager, method, path, fields)
     if was_sealed and not core.seal_manager.is_sealed and core.components.audit.is_enabled:
-        opened = Request(Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1])
-        await core.components.audit.audit_request(opened)
-        await core.components.audit.audit_response(opened, None, None)
+        audit_request = Request(
+            Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1]
+        )
+        await core.components.audit.audit_request(audit_request)
+        await core.components.audit.audit_response(audit_request, None, None)
     return EncodedResponse(204) if result is None else build_json_response(result)
 
 

@@ -112,21 +112,21 @@ class Responder(ABC):
         if settings.metrics_only:
             if path != (settings.metrics_path or API_PREFIX + _METRICS):
                 raise WireError(404)
-            below = _METRICS
+            api_path = _METRICS
         elif not path.startswith(API_PREFIX):
             raise WireError(404)
         else:
-            below = path[len(API_PREFIX) :]
+            api_path = path[len(API_PREFIX) :]
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
             raise WireError(412, "missing 'X-Vault-Request' header")
-        if below in self.local or below in local.CEREMONY_PATHS:
-            is_here = below != local.JOIN_PATH or local.is_local_client(
+        if api_path in self.local or api_path in local.CEREMONY_PATHS:
+            is_local = api_path != local.JOIN_PATH or local.is_local_client(
                 remote[0], connection.transport.get_extra_info("sockname")
             )
-            return self.handle_local_endpoint(head, body, below, query, remote, is_here=is_here)
-        if settings.metrics_disallowed and below == _METRICS:
+            return self.handle_local_endpoint(head, body, api_path, query, remote, is_local=is_local)
+        if settings.metrics_disallowed and api_path == _METRICS:
             raise WireError(404)
-        request = build_request(head, body, below, query, settings, remote)
+        request = build_request(head, body, api_path, query, settings, remote)
         request.upload = upload
         if connection.certificates:
             request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
@@ -145,25 +145,32 @@ class Responder(ABC):
         query: str,
         remote: tuple[str, int] = ("", 0),
         *,
-        is_here: bool = True,
+        is_local: bool = True,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local status endpoint or an init, unseal or join request. `path` must be one of these.
 
-        `is_local_client` is false for a join request from another machine.
+        `is_local` is false for a join request from another machine.
         """
 
     def _call_core_in_namespace(
         self, request: Request, target: str, chroot: str
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Handle a request below the listener's `chroot` namespace, if any, and echo the namespace that it names."""
-        named, echoed = request.namespace, request.headers.get(NAMESPACE_HEADER, "")
+        requested_namespace, namespace_header = request.namespace, request.headers.get(NAMESPACE_HEADER, "")
         if chroot:
             headers = CIMultiDict(request.headers)
             headers[CHROOT_HEADER] = chroot
-            request.namespace, request.headers = f"{chroot}/{named}" if named else chroot, headers
+            request.namespace, request.headers = (
+                f"{chroot}/{requested_namespace}" if requested_namespace else chroot,
+                headers,
+            )
         pending = self._call_core(request, target)
-        is_echoed = echoed.isascii() and echoed.isprintable() and 0 < len(echoed) <= PATH_CHARACTERS_MAX
-        return _add_headers(pending, {NAMESPACE_HEADER: echoed}) if is_echoed else pending
+        is_echoed = (
+            namespace_header.isascii()
+            and namespace_header.isprintable()
+            and 0 < len(namespace_header) <= PATH_CHARACTERS_MAX
+        )
+        return _add_headers(pending, {NAMESPACE_HEADER: namespace_header}) if is_echoed else pending
 
     async def _call_core(self, request: Request, target: str) -> EncodedResponse:
         try:
@@ -193,11 +200,11 @@ class CoreResponder(Responder):
         query: str,
         remote: tuple[str, int] = ("", 0),
         *,
-        is_here: bool = True,
+        is_local: bool = True,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local endpoint with the core. Raises WireError."""
         if path == local.JOIN_PATH:
-            local.require_local_client(self.core, is_here=is_here)
+            local.require_local_client(self.core, is_local=is_local)
         handler = self.local.get(path)
         return self._run_ceremony(head, body, path, remote) if handler is None else handler(self.core, head, query)
 
@@ -210,5 +217,5 @@ class CoreResponder(Responder):
             return build_exception_response(error)
 
 
-async def _add_headers(work: Coroutine[Any, Any, EncodedResponse], headers: dict[str, str]) -> EncodedResponse:
-    return (await work).adding(headers)
+async def _add_headers(coroutine: Coroutine[Any, Any, EncodedResponse], headers: dict[str, str]) -> EncodedResponse:
+    return (await coroutine).adding(headers)

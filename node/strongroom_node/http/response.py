@@ -48,12 +48,12 @@ def build_error_response(
 
 
 @lru_cache(maxsize=512)
-def _format_head_prefix(status: int, content_type: str, lines: str, closes: bool) -> bytes:
+def _format_head_prefix(status: int, content_type: str, lines: str, should_close: bool) -> bytes:
     try:
         phrase = HTTPStatus(status).phrase
     except ValueError:
         phrase = "Status"
-    connection = "Connection: close\r\n" if closes else ""
+    connection = "Connection: close\r\n" if should_close else ""
     kind = f"Content-Type: {content_type}\r\n" if content_type.isprintable() and content_type else ""
     return f"HTTP/1.1 {status} {phrase}\r\n{lines}{kind}{connection}".encode()
 
@@ -77,12 +77,12 @@ class DateLine:
         return self._line
 
 
-def serialize_head(response: EncodedResponse, fixed: StaticHeaders, date: bytes, *, closes: bool) -> bytes:
+def serialize_head(response: EncodedResponse, fixed: StaticHeaders, date: bytes, *, should_close: bool) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
-    start = _format_head_prefix(response.status, response.content_type, fixed.lines, closes) + date
+    start = _format_head_prefix(response.status, response.content_type, fixed.lines, should_close) + date
     if response.headers:
         for name, value in response.headers.items():
-            if name.lower() not in fixed.chosen:
+            if name.lower() not in fixed.custom_names:
                 start += format_header_line(name, value).encode()
     return start
 
@@ -92,11 +92,11 @@ def serialize_response(
     fixed: StaticHeaders = DEFAULT_HEADERS,
     date: bytes = b"",
     *,
-    closes: bool = False,
+    should_close: bool = False,
     is_head: bool = False,
 ) -> bytes:
     """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
-    start = serialize_head(response, fixed, date, closes=closes)
+    start = serialize_head(response, fixed, date, should_close=should_close)
     body = response.body
     if response.status in _BODILESS:
         return start + b"\r\n"

@@ -59,7 +59,7 @@ class TLSSettings:
     cipher_suites: tuple[str, ...] = ()
     client_ca: Path | None = None
     requires_client_certificate: bool = False
-    asks_client_certificate: bool = True
+    requests_client_certificate: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,16 +11,16 @@ _BUILTIN_HEADERS: Final = {
     "Strict-Transport-Security": "max-age=31536000; includeSubDomains",
 }
 _FRAMING: Final = frozenset({"connection", "content-length", "content-type", "date", "transfer-encoding"})
-"""Headers that only `answer.wire` may set, because they frame the message."""
+"""Headers that only `serialize_response` may set, because they frame the message."""
 
 _LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
 
 
 class StaticHeaders(NamedTuple):
-    """The header lines for all responses with one status. The names in `chosen` override a response's own headers."""
+    """The header lines for all responses with one status. `custom_names` override a response's own headers."""
 
     lines: str
-    chosen: frozenset[str] = frozenset()
+    custom_names: frozenset[str] = frozenset()
 
 
 class StaticHeaderCache(dict[int, StaticHeaders]):

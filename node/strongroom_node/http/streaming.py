@@ -40,14 +40,14 @@ async def start_stream(stream: Stream, headers: Mapping[str, str]) -> EncodedRes
 class _RemainingChunks:
     """The chunks after the first."""
 
-    def __init__(self, source: ChunkedBody, rest: AsyncIterator[bytes]) -> None:
-        self._whole, self._rest = source, rest
+    def __init__(self, source: ChunkedBody, remaining: AsyncIterator[bytes]) -> None:
+        self._source, self._remaining = source, remaining
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        return self._rest
+        return self._remaining
 
     def close(self) -> None:
-        self._whole.close()
+        self._source.close()
 
 
 async def send_stream(
@@ -57,14 +57,14 @@ async def send_stream(
     chunks: ChunkedBody,
     listener: "Listener",
     *,
-    closes: bool,
+    should_close: bool,
 ) -> bool:
     """Write a streaming response to its end. Return False if the client disconnected, and reraise other errors.
 
     On failure the connection is reset, so that the client can tell that the response is incomplete.
     """
     try:
-        await _write_chunks(connection, head, response, chunks, listener, closes=closes)
+        await _write_chunks(connection, head, response, chunks, listener, should_close=should_close)
     except BaseException as error:
         connection.state = states.CLOSED[connection.state]
         _reset_connection(connection.transport)
@@ -81,33 +81,36 @@ async def _write_chunks(
     chunks: ChunkedBody,
     listener: "Listener",
     *,
-    closes: bool,
+    should_close: bool,
 ) -> None:
     """Write the chunks, requesting each only once the client has caught up, so that few are held in memory."""
     chunked = head.knows_chunks
     framing = b"Transfer-Encoding: chunked\r\n\r\n" if chunked else b"\r\n"
     transport, loop = connection.transport, listener.loop
-    pace = TransferRate(loop.time(), listener.settings.timeouts.write)
+    transfer_rate = TransferRate(loop.time(), listener.settings.timeouts.write)
     try:
-        start = serialize_head(response, listener.fixed[response.status], listener.date(), closes=closes) + framing
+        start = (
+            serialize_head(response, listener.fixed[response.status], listener.date(), should_close=should_close)
+            + framing
+        )
         if head.method == "HEAD":
             transport.write(start)
             return
         transport.write(start + _frame_chunk(response.body, chunked=chunked))
-        rest = aiter(chunks)
+        remaining = aiter(chunks)
         while True:
-            connection.deadline = pace.deadline(loop.time())
+            connection.deadline = transfer_rate.deadline(loop.time())
             while connection.stalled is not None and connection.state is not states.DISCONNECTED:
                 await connection.stalled.wait()
             _require_connected_client(connection)
-            pace.pause(loop.time())
+            transfer_rate.pause(loop.time())
             connection.deadline = loop.time() + CHUNK_TIMEOUT_SECONDS
-            chunk = await anext(rest, None)
-            pace.resume(loop.time())
+            chunk = await anext(remaining, None)
+            transfer_rate.resume(loop.time())
             _require_connected_client(connection)
             if chunk is None or (not chunk and listener.is_draining):
                 break
-            pace.record_bytes(len(chunk))
+            transfer_rate.record_bytes(len(chunk))
             transport.write(_frame_chunk(chunk, chunked=chunked))
         if chunked:
             transport.write(_LAST_CHUNK)

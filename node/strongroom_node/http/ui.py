@@ -38,7 +38,7 @@ _DISABLED: Final = EncodedResponse(
 class Assets:
     """The response for each path, plain and compressed, and the security headers of all responses."""
 
-    plain: Mapping[str, EncodedResponse]
+    uncompressed: Mapping[str, EncodedResponse]
     compressed: Mapping[str, EncodedResponse]
     headers: Mapping[str, str]
 
@@ -48,13 +48,15 @@ def load_assets() -> Assets:
     """Read and compress all files once, so that a package upgrade on disk cannot mix two versions."""
     style = (DIRECTORY / "app.css").read_text("utf-8")
     page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
-    plain = dict.fromkeys((ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8"))
+    uncompressed = dict.fromkeys(
+        (ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8")
+    )
     for module in DIRECTORY.rglob("*.js"):
         path = ROOT + module.relative_to(DIRECTORY).as_posix()
-        plain[path] = EncodedResponse(200, module.read_bytes(), "text/javascript; charset=utf-8")
+        uncompressed[path] = EncodedResponse(200, module.read_bytes(), "text/javascript; charset=utf-8")
     compressed = {
         path: EncodedResponse(200, gzip.compress(file.body, 6), file.content_type, {"Content-Encoding": "gzip"})
-        for path, file in plain.items()
+        for path, file in uncompressed.items()
     }
     style_hash = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
     headers = {
@@ -63,7 +65,7 @@ def load_assets() -> Assets:
         "Referrer-Policy": "no-referrer",
         "Vary": "Accept-Encoding",
     }
-    return Assets(plain, compressed, headers)
+    return Assets(uncompressed, compressed, headers)
 
 
 def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
@@ -78,8 +80,8 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
         builtin_names = {name.lower(): name for name in headers}
         for name, values in components.settings.read("ui-headers").items():
             # Browsers enforce every policy in a list, so an operator's policy can only tighten ours.
-            own = [headers[_CSP]] if name.lower() == _CSP.lower() else []
-            headers[builtin_names.get(name.lower(), name)] = ", ".join([*own, *values])
+            own_policies = [headers[_CSP]] if name.lower() == _CSP.lower() else []
+            headers[builtin_names.get(name.lower(), name)] = ", ".join([*own_policies, *values])
     return _select_response(assets, head, target[0]).adding(headers)
 
 
@@ -88,5 +90,5 @@ def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedRes
         return _NOT_FOUND
     if path in {"/", "/ui"}:
         return EncodedResponse(307, headers={"Location": ROOT})
-    files = assets.compressed if _GZIP.search(head.headers.get("Accept-Encoding", "")) else assets.plain
+    files = assets.compressed if _GZIP.search(head.headers.get("Accept-Encoding", "")) else assets.uncompressed
     return files.get(ROOT if _VAULT_PAGE.fullmatch(path) else path, _NOT_FOUND)

@@ -28,61 +28,65 @@ class IncomingUpload:
     """
 
     def __init__(
-        self, head: RequestHead, pace: TransferRate, invite: Callable[[], None], taken: Callable[[], None]
+        self,
+        head: RequestHead,
+        transfer_rate: TransferRate,
+        send_continue: Callable[[], None],
+        on_consumed: Callable[[], None],
     ) -> None:
         self.length = head.length
-        self.pace = pace
-        self.is_whole = False
+        self.transfer_rate = transfer_rate
+        self.is_complete = False
         self._framing = ChunkedBodyParser(0) if head.length is None else SizedBodyParser(head.length)
-        self._invite = invite if head.expects_continue else None
-        self._taken = taken
+        self._send_continue = send_continue if head.expects_continue else None
+        self._on_consumed = on_consumed
         self._error: WireError | None = None
-        self._arrived: asyncio.Future[None] | None = None
+        self._data_available: asyncio.Future[None] | None = None
 
     @property
     def buffered_bytes(self) -> int:
         """Return the number of bytes received but not yet consumed."""
         return self._framing.size
 
-    def feed(self, data: bytes, at: int) -> int | None:
-        """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
+    def feed(self, data: bytes, offset: int) -> int | None:
+        """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
         if self._error is not None:
             return None
         before = self._framing.size
         try:
-            end = self._framing.feed(data, at)
+            end = self._framing.feed(data, offset)
         except WireError as error:
             self.fail(error)
             return None
-        self.pace.record_bytes(self._framing.size - before)
-        self.is_whole = end is not None
+        self.transfer_rate.record_bytes(self._framing.size - before)
+        self.is_complete = end is not None
         self._wake_consumer()
         return end
 
     def fail(self, error: WireError) -> None:
         """Fail the upload with `error`, unless it is already complete."""
-        if not self.is_whole and self._error is None:
+        if not self.is_complete and self._error is None:
             self._error = error
             self._wake_consumer()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the chunks as they arrive. Raises WireError if the upload is incomplete."""
-        if self._invite is not None:
-            self._invite()
-            self._invite = None
+        if self._send_continue is not None:
+            self._send_continue()
+            self._send_continue = None
         while True:
             if self._error is not None:
                 raise self._error
             if self._framing.size:
                 data = self._framing.take_received()
-                self._taken()
+                self._on_consumed()
                 yield data
-            elif self.is_whole:
+            elif self.is_complete:
                 return
             else:
-                self._arrived = asyncio.get_running_loop().create_future()
-                await self._arrived
+                self._data_available = asyncio.get_running_loop().create_future()
+                await self._data_available
 
     def _wake_consumer(self) -> None:
-        if self._arrived is not None and not self._arrived.done():
-            self._arrived.set_result(None)
+        if self._data_available is not None and not self._data_available.done():
+            self._data_available.set_result(None)

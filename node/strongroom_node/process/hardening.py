@@ -23,13 +23,13 @@ UNLOCK_INTERVAL_SECONDS: Final = 60.0
 
 def raise_file_limit() -> int:
     """Raise the soft limit on open files to the hard limit, and return how many are available for connections."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     with contextlib.suppress(OSError, ValueError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-        soft = hard
-    if soft == resource.RLIM_INFINITY:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+        soft_limit = hard_limit
+    if soft_limit == resource.RLIM_INFINITY:
         return 1 << 20
-    return max(soft - FILES_RESERVED, _CONNECTIONS_MIN)
+    return max(soft_limit - FILES_RESERVED, _CONNECTIONS_MIN)
 
 
 def unlock_file_mappings(directory: Path) -> int:

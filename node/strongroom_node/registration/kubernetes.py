@@ -25,10 +25,10 @@ class KubernetesRegistration:
 
     renew_seconds = RENEW_INTERVAL_SECONDS
 
-    def __init__(self, base: str, path: str, version: str, folder: Path) -> None:
+    def __init__(self, base: str, path: str, version: str, directory: Path) -> None:
         self._url = base + path
         self._version = _NOT_IN_LABEL.sub("-", version)[:63].strip("-._")
-        self._directory = folder
+        self._directory = directory
 
     async def publish(self, state: ServiceState) -> None:
         """Set the pod's labels to the node's state. Raises PublishFailed."""
@@ -71,7 +71,7 @@ def make(
     settings: Mapping[str, Any],
     endpoint: ServiceEndpoint,
     environ: Mapping[str, str],
-    folder: Path = SERVICE_ACCOUNT_DIRECTORY,
+    directory: Path = SERVICE_ACCOUNT_DIRECTORY,
 ) -> KubernetesRegistration:
     """Create the registration from its stanza. Environment variables, as the chart sets them, take precedence.
 
@@ -87,4 +87,4 @@ def make(
         raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this is no pod")
     base = web.parse_base_url(f"https://{f'[{host}]' if ':' in host else host}:{port}")
     path = f"/api/v1/namespaces/{names['namespace']}/pods/{names['pod_name']}"
-    return KubernetesRegistration(base, path, endpoint.version, folder)
+    return KubernetesRegistration(base, path, endpoint.version, directory)

@@ -47,9 +47,9 @@ class _Key(msgspec.Struct, rename={"index": "ModifyIndex", "session": "Session"}
     session: str = ""
 
 
-def should_release_lock(held_seconds: float, *, has_led: bool, is_leading: bool) -> bool:
+def should_release_lock(held_seconds: float, *, was_leader: bool, is_leading: bool) -> bool:
     """Return whether the holder should release the lock, because it lost leadership or did not gain it in time."""
-    return not is_leading and (has_led or held_seconds > LEADERSHIP_TIMEOUT_SECONDS)
+    return not is_leading and (was_leader or held_seconds > LEADERSHIP_TIMEOUT_SECONDS)
 
 
 def _decode_response(response_body: bytes, kind: type[T]) -> T:
@@ -126,10 +126,10 @@ class ConsulLock:
                 "Behavior": "release",
             }
             self._session = _decode_response(await self._agent.put("session/create", session_settings), _Session).id
-        acquired = await self._agent.put(
+        acquire_response = await self._agent.put(
             f"{self._key}?acquire={self._session}&flags={LOCK_FLAGS}", {"holder": self._holder}
         )
-        if acquired.strip() == b"true":
+        if acquire_response.strip() == b"true":
             await self._hold_lock()
         else:
             await self._wait_for_release()
@@ -146,15 +146,15 @@ class ConsulLock:
 
     async def _hold_lock(self) -> None:
         clock = asyncio.get_running_loop().time
-        started_at = renewed = clock()
-        has_led, self.is_held = False, True
+        started_at = renewed_at = clock()
+        was_leader, self.is_held = False, True
         _log.info("consul lock acquired")
-        while not should_release_lock(clock() - started_at, has_led=has_led, is_leading=self._is_leading()):
-            has_led = has_led or self._is_leading()
+        while not should_release_lock(clock() - started_at, was_leader=was_leader, is_leading=self._is_leading()):
+            was_leader = was_leader or self._is_leading()
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
-            if clock() - renewed >= self._seconds / 3:
+            if clock() - renewed_at >= self._seconds / 3:
                 await self._renew_session()
-                renewed = clock()
+                renewed_at = clock()
         self.is_held = False
         await self._agent.put(f"{self._key}?release={self._session}&flags={LOCK_FLAGS}")
         _log.info("consul lock released")

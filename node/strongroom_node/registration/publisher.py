@@ -33,13 +33,13 @@ class StatePublisher:
 
     async def run(self) -> None:
         """Publish the state until the task is canceled, then deregister the node."""
-        due = 0.0
+        due_at = 0.0
         try:
             while True:
                 state = self._read()
-                if state != self._published or time.monotonic() >= due:
-                    pause = self._registration.renew_seconds if await self._publish(state) else RETRY_SECONDS
-                    due = time.monotonic() + pause
+                if state != self._published or time.monotonic() >= due_at:
+                    delay = self._registration.renew_seconds if await self._publish(state) else RETRY_SECONDS
+                    due_at = time.monotonic() + delay
                     self._published = state
                 await asyncio.sleep(POLL_INTERVAL_SECONDS)
         finally:

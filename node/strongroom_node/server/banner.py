@@ -42,14 +42,14 @@ def build_configuration_rows(
 
 def format_listener(listener: ListenerConfig, default_seconds: float) -> str:
     """Describe a listener on one line."""
-    shown = {"addr": listener.address}
+    fields = {"addr": listener.address}
     if listener.type == "tcp":
-        shown["cluster address"] = listener.cluster_address
-    shown["max_request_duration"] = format_duration(listener.max_request_duration or default_seconds)
-    shown["max_request_size"] = str(listener.max_request_size)
-    shown["tls"] = "disabled" if listener.tls_disable or listener.type == "unix" else "enabled"
-    inner = ", ".join(f'{name}: "{value}"' for name, value in shown.items())
-    return f"{listener.type} ({inner})"
+        fields["cluster address"] = listener.cluster_address
+    fields["max_request_duration"] = format_duration(listener.max_request_duration or default_seconds)
+    fields["max_request_size"] = str(listener.max_request_size)
+    fields["tls"] = "disabled" if listener.tls_disable or listener.type == "unix" else "enabled"
+    field_text = ", ".join(f'{name}: "{value}"' for name, value in fields.items())
+    return f"{listener.type} ({field_text})"
 
 
 def format_dev_banner(

@@ -39,7 +39,7 @@ TOKEN_TTL_SECONDS: Final = 60.0
 
 CHECK_INTERVAL_SECONDS_MIN: Final = 0.25
 CHECK_INTERVAL_SECONDS_MAX: Final = 60.0
-_LOOKS: Final = 60
+_CHECKS_PER_LIFETIME: Final = 60
 """Number of checks over a certificate's lifetime. It is also checked at least once a minute."""
 
 _COMMON_NAME_MAX: Final = 64
@@ -53,7 +53,7 @@ def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: flo
     skips the SAN comparison.
     """
     not_before, not_after = (
-        moment.timestamp() for moment in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+        boundary.timestamp() for boundary in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
     )
     return (
         now >= not_after - (not_after - not_before) / 3
@@ -65,7 +65,9 @@ def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: flo
 def compute_check_delay(certificate: x509.Certificate) -> float:
     """Return the number of seconds until the certificate's next check."""
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    return min(CHECK_INTERVAL_SECONDS_MAX, max(CHECK_INTERVAL_SECONDS_MIN, lifetime.total_seconds() / _LOOKS))
+    return min(
+        CHECK_INTERVAL_SECONDS_MAX, max(CHECK_INTERVAL_SECONDS_MIN, lifetime.total_seconds() / _CHECKS_PER_LIFETIME)
+    )
 
 
 def create_bootstrap_certificate(config: ListenerConfig) -> None:
@@ -109,30 +111,32 @@ class ListenerCertificateRenewer:
     async def run(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
         """Renew certificates as they become due. Runs until canceled."""
         while True:
-            own = [config for config in listeners() if config.tls_pki_path and not config.tls_disable]
-            pauses = [await self._renew_if_due(config) for config in own]
+            managed_listeners = [config for config in listeners() if config.tls_pki_path and not config.tls_disable]
+            delays = [await self._renew_if_due(config) for config in managed_listeners]
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
-                async with asyncio.timeout(min(pauses, default=CHECK_INTERVAL_SECONDS_MAX)):
+                async with asyncio.timeout(min(delays, default=CHECK_INTERVAL_SECONDS_MAX)):
                     await self._wake_event.wait()
             self._wake_event.clear()
 
     async def _renew_if_due(self, config: ListenerConfig) -> float:
         """Renew one certificate if it is due, and return the seconds until the next check."""
         path = Path(config.tls_cert_file)
-        held = load_stored_certificate(path)
+        stored_certificate = load_stored_certificate(path)
         names = () if self._requested_names.get(config.tls_cert_file) == config.tls_pki_names else config.tls_pki_names
-        pause = CHECK_INTERVAL_SECONDS_MAX if held is None else compute_check_delay(held)
-        if self._core.seal_manager.is_sealed or (held is not None and not is_renewal_due(held, names, self._now())):
-            return pause
+        delay = CHECK_INTERVAL_SECONDS_MAX if stored_certificate is None else compute_check_delay(stored_certificate)
+        if self._core.seal_manager.is_sealed or (
+            stored_certificate is not None and not is_renewal_due(stored_certificate, names, self._now())
+        ):
+            return delay
         key = ec.generate_private_key(ec.SECP256R1())
         try:
             text = await self._request_certificate(config, key)
             await asyncio.to_thread(_store_key_pair, path, key, text)
         except (RequestError, StorageError, OSError) as error:
-            expiry = "" if held is None else held.not_valid_after_utc.isoformat()
+            expiry = "" if stored_certificate is None else stored_certificate.not_valid_after_utc.isoformat()
             _log.warning("certificate was not renewed", listener=config.address, reason=str(error), not_after=expiry)
-            return pause
+            return delay
         self._requested_names[config.tls_cert_file] = config.tls_pki_names
         self._reload()
         _log.info("certificate renewed", listener=config.address)
@@ -167,10 +171,10 @@ class ListenerCertificateRenewer:
             Operation.UPDATE, config.tls_pki_path, data, id=random_uuid(), token=token, remote_address="127.0.0.1"
         )
         response = await self._core.dispatcher.handle(request)
-        issued = {} if response is None or response.data is None else response.data
-        if "certificate" not in issued:
+        response_data = {} if response is None or response.data is None else response.data
+        if "certificate" not in response_data:
             raise BadRequest(f"{config.tls_pki_path} returned no certificate")
-        return "\n".join([issued["certificate"], *issued.get("ca_chain", ())]) + "\n"
+        return "\n".join([response_data["certificate"], *response_data.get("ca_chain", ())]) + "\n"
 
 
 def load_stored_certificate(path: Path) -> x509.Certificate | None:
@@ -202,8 +206,8 @@ def _store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey, certificates: s
 
 def _build_subject(names: Sequence[str]) -> x509.Name:
     """Build a subject from the first name that fits a common name's 64 characters. Longer names are only SANs."""
-    short = [name for name in names if len(name) <= _COMMON_NAME_MAX][:1]
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in short])
+    common_names = [name for name in names if len(name) <= _COMMON_NAME_MAX][:1]
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in common_names])
 
 
 def _build_sans(names: Sequence[str]) -> list[x509.GeneralName]:

@@ -9,8 +9,8 @@ from typing import Final
 WORKERS_MAX: Final = 7
 """Cap on the automatic worker count. Beyond it, the main process, which every worker calls, is the bottleneck."""
 
-_OWN: Final = Path("/proc/self/cgroup")
-_GROUPS: Final = Path("/sys/fs/cgroup")
+_OWN_CGROUP_FILE: Final = Path("/proc/self/cgroup")
+_CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 
 
 def count_usable_cores() -> int:
@@ -34,22 +34,22 @@ def _list_quota_files() -> Iterator[tuple[Path, ...]]:
     In a container, the root is the container's own cgroup, and the reported path may lie outside it and not exist.
     """
     try:
-        groups = _OWN.read_text().splitlines()
+        groups = _OWN_CGROUP_FILE.read_text().splitlines()
     except OSError:
         groups = []
     hierarchies = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
     cpu_path = next((path for names, path in hierarchies if "cpu" in names.split(",")), None)
     unified = next((path for names, path in hierarchies if not names), "/")
-    for folder in _walk_up_cgroups(_GROUPS, unified):
-        yield (folder / "cpu.max",)
-    for folder in _walk_up_cgroups(_GROUPS / "cpu", cpu_path or "/"):  # cgroup v1
-        yield folder / "cpu.cfs_quota_us", folder / "cpu.cfs_period_us"
+    for directory in _walk_up_cgroups(_CGROUP_ROOT, unified):
+        yield (directory / "cpu.max",)
+    for directory in _walk_up_cgroups(_CGROUP_ROOT / "cpu", cpu_path or "/"):  # cgroup v1
+        yield directory / "cpu.cfs_quota_us", directory / "cpu.cfs_period_us"
 
 
 def _walk_up_cgroups(root: Path, path: str) -> Iterator[Path]:
     group = PurePosixPath("/", path)
-    for above in (group, *group.parents):
-        yield root / str(above).lstrip("/")
+    for ancestor in (group, *group.parents):
+        yield root / str(ancestor).lstrip("/")
 
 
 def _read_quota_cores(files: tuple[Path, ...]) -> int:

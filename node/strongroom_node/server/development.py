@@ -20,8 +20,8 @@ from strongroom_storage.crypto.entropy import random_base62
 CA_FILE: Final = "vault-ca.pem"
 CERTIFICATE_FILE: Final = "vault-cert.pem"
 KEY_FILE: Final = "vault-key.pem"
-_VALID: Final = dt.timedelta(days=365)
-_SKEW: Final = dt.timedelta(hours=1)
+_VALIDITY: Final = dt.timedelta(days=365)
+_CLOCK_SKEW: Final = dt.timedelta(hours=1)
 _TOKEN_CHARACTERS: Final = 24
 
 
@@ -29,20 +29,20 @@ _TOKEN_CHARACTERS: Final = 24
 class DevCertificates:
     """The location of a dev server's certificates."""
 
-    folder: Path
+    directory: Path
     is_temporary: bool
 
     @property
     def ca(self) -> Path:
         """Return the path of the CA certificate that clients must trust."""
-        return self.folder / CA_FILE
+        return self.directory / CA_FILE
 
     def remove(self) -> None:
         """Delete the certificates and their directory if it is temporary."""
         if self.is_temporary:
             for name in (CA_FILE, CERTIFICATE_FILE, KEY_FILE):
-                (self.folder / name).unlink(missing_ok=True)
-            self.folder.rmdir()
+                (self.directory / name).unlink(missing_ok=True)
+            self.directory.rmdir()
 
 
 def generate_root_token() -> str:
@@ -50,9 +50,9 @@ def generate_root_token() -> str:
     return f"hvs.{random_base62(_TOKEN_CHARACTERS)}"
 
 
-def generate_certificates(folder: str, names: Iterable[str]) -> DevCertificates:
-    """Generate a CA and a certificate for localhost and `names` in `folder`, or in a new temporary directory."""
-    path = Path(folder) if folder else Path(tempfile.mkdtemp(prefix="vault-tls"))
+def generate_certificates(directory: str, names: Iterable[str]) -> DevCertificates:
+    """Generate a CA and a certificate for localhost and `names` in `directory`, or in a new temporary directory."""
+    path = Path(directory) if directory else Path(tempfile.mkdtemp(prefix="vault-tls"))
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     now = dt.datetime.now(dt.UTC)
     ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
@@ -71,7 +71,7 @@ def generate_certificates(folder: str, names: Iterable[str]) -> DevCertificates:
     _write_private_file(path / CERTIFICATE_FILE, server.public_bytes(pem))
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     _write_private_file(path / KEY_FILE, private)
-    return DevCertificates(path, not folder)
+    return DevCertificates(path, not directory)
 
 
 def with_tls(config: ServerConfig, certificates: DevCertificates) -> ServerConfig:
@@ -79,8 +79,8 @@ def with_tls(config: ServerConfig, certificates: DevCertificates) -> ServerConfi
     first = replace(
         config.listeners[0],
         tls_disable=False,
-        tls_cert_file=str(certificates.folder / CERTIFICATE_FILE),
-        tls_key_file=str(certificates.folder / KEY_FILE),
+        tls_cert_file=str(certificates.directory / CERTIFICATE_FILE),
+        tls_key_file=str(certificates.directory / KEY_FILE),
         sanitized={"address": config.listeners[0].address},
     )
     return replace(config, listeners=(first, *config.listeners[1:]))
@@ -108,8 +108,8 @@ def create_certificate_builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _SKEW)
-        .not_valid_after(now + _VALID)
+        .not_valid_before(now - _CLOCK_SKEW)
+        .not_valid_after(now + _VALIDITY)
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(identifier, critical=False)
@@ -117,8 +117,8 @@ def create_certificate_builder(
     )
 
 
-def _add_local_names(more: Iterable[str]) -> list[str]:
-    return list(dict.fromkeys(("localhost", "127.0.0.1", "::1", *more)))
+def _add_local_names(extra_names: Iterable[str]) -> list[str]:
+    return list(dict.fromkeys(("localhost", "127.0.0.1", "::1", *extra_names)))
 
 
 def build_san(name: str) -> x509.GeneralName:

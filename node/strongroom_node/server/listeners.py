@@ -30,26 +30,28 @@ _NO_LIMIT: Final = 1 << 62
 def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:
     """Yield metrics for the start and end of each listener certificate's validity."""
     for listener in listeners:
-        if isinstance(listener.context, ServerContext) and listener.context.life is not None:
+        if isinstance(listener.context, ServerContext) and listener.context.validity is not None:
             labels = (("listener", listener.settings.label),)
-            for name, moment in zip(("begins", "ends"), listener.context.life, strict=True):
-                yield MetricReading(f"listener.certificate.{name}", moment, labels)
+            for name, timestamp in zip(("begins", "ends"), listener.context.validity, strict=True):
+                yield MetricReading(f"listener.certificate.{name}", timestamp, labels)
 
 
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:
     """Warn about each certificate that is expired or not yet valid. Clients reject it, but the server keeps serving."""
     for listener in listeners:
         context = listener.context
-        if not isinstance(context, ServerContext) or context.life is None:
+        if not isinstance(context, ServerContext) or context.validity is None:
             continue
-        not_before, not_after = (dt.datetime.fromtimestamp(moment, dt.UTC).isoformat() for moment in context.life)
-        if now > context.life[1]:
+        not_before, not_after = (
+            dt.datetime.fromtimestamp(timestamp, dt.UTC).isoformat() for timestamp in context.validity
+        )
+        if now > context.validity[1]:
             _log.warning(
                 "listener certificate has expired; clients cannot connect",
                 listener=listener.settings.label,
                 not_after=not_after,
             )
-        elif now < context.life[0]:
+        elif now < context.validity[0]:
             _log.warning(
                 "listener certificate is not valid yet according to the system clock",
                 listener=listener.settings.label,
@@ -104,7 +106,7 @@ def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
         cipher_suites=config.tls_cipher_suites,
         client_ca=Path(config.tls_client_ca_file) if config.tls_client_ca_file else None,
         requires_client_certificate=config.tls_require_and_verify_client_cert,
-        asks_client_certificate=not config.tls_disable_client_certs,
+        requests_client_certificate=not config.tls_disable_client_certs,
     )
 
 

@@ -88,20 +88,22 @@ class ServerNode:
             build_metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids
         )
         seal, old_seal = create_seals(self.config.seals, self.metrics)
-        self.folder = get_storage_directory(self.config)
+        self.directory = get_storage_directory(self.config)
         kind = "inmem" if self.config.storage is None else self.config.storage.type
-        opened = find_storage(kind).open(StorageContext(self.config, self.folder, self.fail, self._handle_peer_request))
-        shared = opened.store.shared_backend
+        opened_storage = find_storage(kind).open(
+            StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
+        )
+        shared = opened_storage.store.shared_backend
         workers = count_spare_cores() if self.config.workers < 0 else self.config.workers
-        board = NodeSharedMemory.create() if workers and shared is not None else None
+        shared_memory = NodeSharedMemory.create() if workers and shared is not None else None
         config = build_core_config(self.config, options, root_token)
         self.core = create_core(
-            opened.store,
+            opened_storage.store,
             seal,
             config,
             old_seal=old_seal,
-            host=self._build_host(board),
-            create_backend=opened.create_backend,
+            host=self._build_host(shared_memory),
+            create_backend=opened_storage.create_backend,
         )
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
         self._peers = PeerRequests(self.core)
@@ -110,11 +112,11 @@ class ServerNode:
         self._renewal = ListenerCertificateRenewer(self.core, self._reload_listeners)
         self._background = LoopSupervisor()
         self.workers: WorkerPool | None = None
-        if board is not None and shared is not None:
+        if shared_memory is not None and shared is not None:
             handlers = WorkerHandlers(
                 self.core, self.listeners, self._log, str(shared.file.parent), lambda: self.is_locked
             )
-            self.workers = WorkerPool(self.core, shared, handlers, board, workers)
+            self.workers = WorkerPool(self.core, shared, handlers, shared_memory, workers)
         self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: log.lines_lost)))
         self.metrics.readings += [
             lambda: collect_cheap_readings(self.core),
@@ -124,13 +126,13 @@ class ServerNode:
         self.core.cluster.register_metrics(self.metrics)
         register_audit_metrics(self.core.auditing, self.metrics)
 
-    def _build_host(self, board: NodeSharedMemory | None) -> HostServices:
+    def _build_host(self, shared_memory: NodeSharedMemory | None) -> HostServices:
         """Build the interface through which the core uses this process."""
         return HostServices(
             metrics=self.metrics,
-            buckets=RateLimitBuckets() if board is None else board.buckets,
+            buckets=RateLimitBuckets() if shared_memory is None else shared_memory.buckets,
             audit_rules=build_audit_rules(self.config, self.options),
-            companions={} if board is None else {"workers": self._run_workers},
+            companions={} if shared_memory is None else {"workers": self._run_workers},
             in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
             log_levels=self._log.levels,
             set_log_level=self._set_log_level,
@@ -180,13 +182,13 @@ class ServerNode:
             check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
         if self.workers is not None:
-            self.workers.may_begin.set()
+            self.workers.may_start.set()
         await self.core.auto_unseal()
         self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._renewal.run, lambda: self.config.listeners))
-        if self.is_locked and self.folder is not None:
-            self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.folder))
+        if self.is_locked and self.directory is not None:
+            self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
         return share
 
     def fail(self, error: BaseException) -> None:
@@ -240,8 +242,8 @@ class ServerNode:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
             return
         self.is_locked = True
-        if self.folder is not None:
-            hardening.unlock_file_mappings(self.folder)
+        if self.directory is not None:
+            hardening.unlock_file_mappings(self.directory)
 
     def _list_pids(self) -> list[int]:
         """Return the PIDs of this node's processes, this one first."""
@@ -278,17 +280,17 @@ class ServerNode:
         for setting in reload_plan.needs_restart:
             _log.warning("changed setting requires a restart", setting=setting)
         self.core.auditing.reload(build_audit_rules(self.config, self.options))
-        is_good = all((self._seals.reload(self.config.seals), self._reload_listeners()))
+        is_success = all((self._seals.reload(self.config.seals), self._reload_listeners()))
         self._renewal.wake()
         _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
-        return is_good
+        return is_success
 
     def apply_flag_overrides(self, config: ServerConfig) -> ServerConfig:
         """Return the configuration to reload. `-dev-tls` keeps the running one, as no file names its certificates."""
         return config if not self.options.dev_tls else self.config
 
     def _reload_listeners(self) -> bool:
-        is_good = True
+        is_success = True
         for config, listener in zip(self.config.listeners, self.listeners, strict=True):
             before = listener.settings
             try:
@@ -296,25 +298,25 @@ class ServerNode:
                 listener.apply_settings(self._merge_reloadable_settings(before, config))
                 listener.reload_certificates()
             except TLSInvalid as error:
-                is_good = False
+                is_success = False
                 listener.apply_settings(before)
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
         log_unusable_certificates(self.listeners, self.core.now())
         self._reload_worker_settings()
-        return is_good
+        return is_success
 
-    def _merge_reloadable_settings(self, running: ListenerSettings, config: ListenerConfig) -> ListenerSettings:
+    def _merge_reloadable_settings(self, current: ListenerSettings, config: ListenerConfig) -> ListenerSettings:
         """Return the running listener settings with the reloadable ones replaced."""
-        wanted = self._build_listener_settings(config)
-        tls = running.tls
-        if tls is not None and wanted.tls is not None:
+        reloaded = self._build_listener_settings(config)
+        tls = current.tls
+        if tls is not None and reloaded.tls is not None:
             tls = replace(
                 tls,
-                certificate=wanted.tls.certificate,
-                key=wanted.tls.key,
-                client_ca=wanted.tls.client_ca,
+                certificate=reloaded.tls.certificate,
+                key=reloaded.tls.key,
+                client_ca=reloaded.tls.client_ca,
             )
-        return replace(running, tls=tls, custom_headers=wanted.custom_headers, cors=wanted.cors)
+        return replace(current, tls=tls, custom_headers=reloaded.custom_headers, cors=reloaded.cors)
 
     async def _reload_subsystem(self, subsystem: str) -> bool:
         """Handle `sys/config/reload`: reload the listeners' certificates, or everything that SIGHUP reloads."""

@@ -43,11 +43,13 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         base = build_dev_config(options.dev_listen_address) if options.dev else None
     except AddressInvalid as error:
         raise ConfigInvalid(f"-dev-listen-address: {error}") from None
-    loaded = load_config(options.config_paths, environ, base, is_reload=is_reload, storage_types=storages.BUILTIN)
+    loaded_config = load_config(
+        options.config_paths, environ, base, is_reload=is_reload, storage_types=storages.BUILTIN
+    )
     flags = {
         "log_file": options.log_file,
         "log_format": options.log_format,
-        "log_level": "" if is_reload and "log_level" in loaded.locations else options.log_level,
+        "log_level": "" if is_reload and "log_level" in loaded_config.locations else options.log_level,
         "log_rotate_bytes": options.log_rotate_bytes,
         "log_rotate_duration": options.log_rotate_seconds,
         "log_rotate_max_files": options.log_rotate_files_max,
@@ -57,20 +59,20 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         for name, value in flags.items()
         if value
     }
-    config = replace(loaded.config, **changes)
-    return ServerPlan(_default_advertised_addresses(_assign_certificate_files(config)), loaded)
+    config = replace(loaded_config.config, **changes)
+    return ServerPlan(_default_advertised_addresses(_assign_certificate_files(config)), loaded_config)
 
 
 def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
     """Set the certificate file of each `tls_pki_path` listener. A sealed node serves the last certificate from it."""
-    folder = get_storage_directory(config)
+    directory = get_storage_directory(config)
     listeners = []
     for listener in config.listeners:
         file = ""
         if listener.tls_pki_path and not listener.tls_disable:
-            if folder is None:
+            if directory is None:
                 raise ConfigInvalid(f"listener {listener.address}: tls_pki_path needs a storage that has a path")
-            file = str(folder / f"listener-{re.sub(r'[^0-9A-Za-z.]+', '-', listener.address).strip('-')}.pem")
+            file = str(directory / f"listener-{re.sub(r'[^0-9A-Za-z.]+', '-', listener.address).strip('-')}.pem")
         listeners.append(replace(listener, tls_cert_file=file, tls_key_file=file) if file else listener)
     return replace(config, listeners=tuple(listeners))
 
@@ -126,12 +128,12 @@ def get_storage_directory(config: ServerConfig) -> Path | None:
 
 def build_audit_rules(config: ServerConfig, options: ServerOptions) -> DeviceRestrictions:
     """Build the restrictions on audit devices that are enabled through the API."""
-    folders = [Path(folder) for folder in config.audit_file_dirs]
-    if not folders:
-        own = [Path(config.log_file).absolute().parent] if config.log_file else []
-        folders = [*own, *AUDIT_DIRECTORIES, *([Path(tempfile.gettempdir())] if options.dev else [])]
+    directories = [Path(directory) for directory in config.audit_file_dirs]
+    if not directories:
+        log_directories = [Path(config.log_file).absolute().parent] if config.log_file else []
+        directories = [*log_directories, *AUDIT_DIRECTORIES, *([Path(tempfile.gettempdir())] if options.dev else [])]
     return DeviceRestrictions(
-        AllowedDirectories(tuple(folder for folder in folders if folder.is_absolute())),
+        AllowedDirectories(tuple(directory for directory in directories if directory.is_absolute())),
         allows_devices=config.unsafe_allow_api_audit_creation,
         allows_prefix=config.allow_audit_log_prefixing,
     )

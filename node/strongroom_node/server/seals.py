@@ -46,7 +46,7 @@ class SealReloader:
         seal_manager, stanza = self._seal_manager, _find_active_seal_stanza(stanzas)
         self._stanzas = [entry for entry in self._stanzas if entry[0] is seal_manager.key_store.seal]
         seal_manager.stage_seal(None)
-        if any(stanza == running for _, running in self._stanzas):
+        if any(stanza == known_stanza for _, known_stanza in self._stanzas):
             return True
         try:
             seal, _ = create_seals([stanza], self._metrics)

@@ -79,7 +79,7 @@ async def _serve_node(
         _log.warning(str(notice))
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
     node = ServerNode(options, plan, log, root_token)
-    published = LoopSupervisor()
+    publishers = LoopSupervisor()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, node.ended.set)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
@@ -87,8 +87,8 @@ async def _serve_node(
         registrations = dict(create_publishers(node.config, create_state_reader(node.core), os.environ))
         share = await start_unless_stopped(node)
         if share is not None:
-            for kind, publishing in registrations.items():
-                published.start(f"registration {kind}", publishing.run)
+            for kind, publish in registrations.items():
+                publishers.start(f"registration {kind}", publish.run)
             loop.add_signal_handler(signal.SIGHUP, _reload_node, node)
             tuning.tune_interpreter()
             notify(READY)
@@ -97,7 +97,7 @@ async def _serve_node(
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)
     finally:
-        await published.stop()  # first, so that clients are no longer routed here
+        await publishers.stop()  # first, so that clients are no longer routed here
         await node.stop()
     if node.failure is not None:
         return _report_failure(f"storage failed: {node.failure}")
@@ -107,14 +107,14 @@ async def _serve_node(
 async def start_unless_stopped(node: ServerNode) -> str | None:
     """Start the node. Return None if a signal stops it before it is ready, such as while it waits for a KMS."""
     loop = asyncio.get_running_loop()
-    starting, ending = loop.create_task(node.start()), loop.create_task(node.ended.wait())
+    start_task, stop_task = loop.create_task(node.start()), loop.create_task(node.ended.wait())
     try:
-        await asyncio.wait((starting, ending), return_when=asyncio.FIRST_COMPLETED)
-        return await starting if starting.done() else None
+        await asyncio.wait((start_task, stop_task), return_when=asyncio.FIRST_COMPLETED)
+        return await start_task if start_task.done() else None
     finally:
-        starting.cancel()
-        ending.cancel()
-        await asyncio.gather(starting, ending, return_exceptions=True)
+        start_task.cancel()
+        stop_task.cancel()
+        await asyncio.gather(start_task, stop_task, return_exceptions=True)
 
 
 def _print_banner(node: ServerNode, share: str, root_token: str, certificates: DevCertificates | None) -> None:

@@ -195,10 +195,10 @@ class CoreSiteGate(SiteGate):
         """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
         tree, arrived_at = self._context.namespaces, time.monotonic()
         while token and self._context.current_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS:
-            home = tree.store.find_by_suffix(token)
-            if (tree.root if home is None else tree.open(home.namespace.id)).components.tokens.lookup(
-                token
-            ) is not None:
+            token_namespace = tree.store.find_by_suffix(token)
+            if (
+                tree.root if token_namespace is None else tree.open(token_namespace.namespace.id)
+            ).components.tokens.lookup(token) is not None:
                 return
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 

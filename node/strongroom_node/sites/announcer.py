@@ -42,8 +42,8 @@ class Announcer:
     def knows_later_timeline(self) -> bool:
         """Return whether the startup query found that this site must be fenced, and that is not yet stored."""
         state = self._store.state
-        linked = {link.peer_keys for link in state.links.values()}
-        return any(link.peer_keys in linked and is_superseded(state, view) for link, view in self._startup_views)
+        peer_keys = {link.peer_keys for link in state.links.values()}
+        return any(link.peer_keys in peer_keys and is_superseded(state, view) for link, view in self._startup_views)
 
     async def query_at_startup(self) -> None:
         """Collect the views of the other sites, so that a node never serves as a primary that was replaced."""
@@ -97,8 +97,8 @@ class Announcer:
     async def _merge_loss_report(self, link: Link) -> None:
         response, _ = await self._client.call(link, LossQuery(), Acknowledgment)
         report = await replay_losses(self._context, loss_report.decode(response.data))
-        own = loss_report.read(self._context.barrier)
-        report = replace(report, last_time=own.last_time, snapshot="", snapshot_node="")
+        own_report = loss_report.read(self._context.barrier)
+        report = replace(report, last_time=own_report.last_time, snapshot="", snapshot_node="")
         state = replace(self._store.read_latest(), merged_report=report.id, needs_resend=True)
         await self._store.write(state, loss_report.build_records(report))
         _log.warning("loss report received", id=link.id, changes=len(report.changes), exact=report.is_exact)

@@ -162,8 +162,11 @@ class SiteContext:
     def count_encryptions(self) -> int:
         """Return the uses of the active key since the last call. They count against the limit of the shared key."""
         status = self.barrier.keyring.status()
-        (term, reported), self._reported_encryptions = self._reported_encryptions, (status.term, status.encryptions)
-        return status.encryptions - reported if term == status.term else 0
+        (term, reported_count), self._reported_encryptions = (
+            self._reported_encryptions,
+            (status.term, status.encryptions),
+        )
+        return status.encryptions - reported_count if term == status.term else 0
 
     def _other_sites_read(self, number: int) -> bool:
         return all(number <= link.peer_format for link in self.store.state.links.values() if link.peer_keys)
@@ -180,6 +183,6 @@ def hash_keyring(keyring: Keyring) -> bytes:
     return hashlib.sha256(pack([[[term.term, term.key.reveal()] for term in keyring.terms], settings])).digest()
 
 
-async def run_by_size(size_bytes: int, work: Callable[[], T]) -> T:
+async def run_by_size(size_bytes: int, function: Callable[[], T]) -> T:
     """Run cryptographic work on a message: inline if the message is small, and otherwise on a thread."""
-    return work() if size_bytes <= _INLINE_BYTES_MAX else await asyncio.to_thread(work)
+    return function() if size_bytes <= _INLINE_BYTES_MAX else await asyncio.to_thread(function)

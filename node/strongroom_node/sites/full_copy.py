@@ -61,7 +61,7 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
         progress = Progress(last_part.position or Progress().position, last_part.time)
         values = {SITE_STATE_KEY: msgpack.encode(state), PROGRESS_KEY: msgpack.encode(progress)}
         await thread.run(
-            draft.put, _carry_local_records(store.barrier, Keyring.decode(last_part.keyring), index, values)
+            draft.put, _reencrypt_local_records(store.barrier, Keyring.decode(last_part.keyring), index, values)
         )
         await thread.run(draft.finish)
 
@@ -85,19 +85,23 @@ async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], 
 
 def _stage_part(draft: StageDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
     """Stage the records of a part under an index of this site's log. Raises SnapshotInvalid or StagingRejected."""
-    stamp = INDEX.pack(index)
-    records = [(key, stamp + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_shared_key(key)]
+    encoded_index = INDEX.pack(index)
+    records = [
+        (key, encoded_index + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_shared_key(key)
+    ]
     if records:
         draft.append(records)
     if part.position is not None and not parser.is_complete:
         raise SnapshotInvalid("the full copy is truncated")
 
 
-def _carry_local_records(barrier: Barrier, keyring: Keyring, index: int, values: dict[bytes, bytes]) -> list[Change]:
+def _reencrypt_local_records(
+    barrier: Barrier, keyring: Keyring, index: int, values: dict[bytes, bytes]
+) -> list[Change]:
     """Return this site's local records, with `values` in place of the stored ones, under the primary's keys."""
-    stamp, active = INDEX.pack(index), keyring.active
+    encoded_index, active = INDEX.pack(index), keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)
-    records = {KEYRING_KEY: stamp + bytes([FLAGS_ROOT]) + keyring.encrypt(barrier.keys.root_key(), KEYRING_KEY)}
+    records = {KEYRING_KEY: encoded_index + bytes([FLAGS_ROOT]) + keyring.encrypt(barrier.keys.root_key(), KEYRING_KEY)}
     for prefix in LOCAL_PREFIXES:
         seek = barrier.backend.create_seeker()
         key = seek(prefix)
@@ -106,17 +110,17 @@ def _carry_local_records(barrier: Barrier, keyring: Keyring, index: int, values:
             if not is_bootstrap_key(key):
                 values.setdefault(key, barrier.open(key, record))
             elif not key.startswith(KEYRING_KEY):
-                records[key] = stamp + record[FLAGS_OFFSET:]
+                records[key] = encoded_index + record[FLAGS_OFFSET:]
             key = seek(key + b"\x00")
     for key, value in values.items():
-        records[key] = stamp + bytes([FLAGS_BARRIER]) + seal_frame(cipher, active.term, key, value)
+        records[key] = encoded_index + bytes([FLAGS_BARRIER]) + seal_frame(cipher, active.term, key, value)
     return list(records.items())
 
 
 async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
-    folder = context.config.folder or archives.restorer.directory.parent
-    path = folder / f"before-copy-{context.history.end.log_index}.snap"
+    directory = context.config.folder or archives.restorer.directory.parent
+    path = directory / f"before-copy-{context.history.end.log_index}.snap"
     with closing(IOThread("snapshot")) as thread:
         await _write_snapshot(archives, path, thread)
     report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.cluster.node_id)
@@ -126,8 +130,8 @@ async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
 
 
 async def _write_snapshot(archives: SnapshotServices, path: Path, thread: IOThread) -> None:
-    draft = path.with_name("before-copy.partial")
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+    temporary_path = path.with_name("before-copy.partial")
+    descriptor = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
     try:
         with os.fdopen(descriptor, "wb") as file, closing(archives.snapshots.open_stream()) as chunks:
             async for chunk in chunks:
@@ -135,7 +139,7 @@ async def _write_snapshot(archives: SnapshotServices, path: Path, thread: IOThre
                 await thread.run(file.write, chunk)
             await thread.run(file.flush)
             await thread.run(os.fsync, descriptor)
-        await thread.run(draft.rename, path)
+        await thread.run(temporary_path.rename, path)
         await thread.run(sync_directory, path.parent)
     finally:
-        await thread.run(partial(draft.unlink, missing_ok=True))
+        await thread.run(partial(temporary_path.unlink, missing_ok=True))

@@ -101,9 +101,11 @@ class LinkClient:
             plaintext = msgpack.encode(request)
             try:
                 sealed = await run_by_size(len(plaintext), partial(keys.seal, link.peer_keys, REQUEST, plaintext))
-                received = await self._post(link, address, sealed, seconds)
-                opened = await run_by_size(len(received), partial(keys.open, link.peer_keys, RESPONSE, received))
-                response = _decode_response(opened)
+                encrypted_response = await self._post(link, address, sealed, seconds)
+                decrypted = await run_by_size(
+                    len(encrypted_response), partial(keys.open, link.peer_keys, RESPONSE, encrypted_response)
+                )
+                response = _decode_response(decrypted)
             except (WebFailed, EnvelopeInvalid) as error:
                 raise LinkFailed(f"{address}: {error}") from error
             except msgspec.DecodeError:

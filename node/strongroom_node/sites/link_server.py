@@ -132,12 +132,12 @@ class LinkServer:
             await context.store_usage(body.namespace_id, body.chunk)
         return Acknowledgment()
 
-    async def _activate(self, addressed: Link, sender: bytes, request: Activate, view: SiteView) -> None:
+    async def _activate(self, addressed_link: Link, sender: bytes, request: Activate, view: SiteView) -> None:
         """Pin the sender's keys if it has the link's secret, and delete the secret."""
         context = self._context
         state = context.store.read_latest()
-        link = state.links.get(addressed.id)
-        if link is None or link.public_keys != addressed.public_keys:
+        link = state.links.get(addressed_link.id)
+        if link is None or link.public_keys != addressed_link.public_keys:
             raise BadRequest(UNKNOWN_LINK)
         if link.peer_keys == sender and state.phase is Phase.RUNNING:  # only a primary discloses its keyring
             return  # the first response was lost
@@ -153,7 +153,7 @@ class LinkServer:
             raise BadRequest("both clusters have the same cluster ID; a secondary needs a cluster of its own")
         if view.format < context.cluster_format:
             raise BadRequest("the secondary runs an older version than the primary; upgrade it first")
-        activated = replace(
+        activated_link = replace(
             link,
             peer_keys=sender,
             peer_site=view.site,
@@ -162,6 +162,6 @@ class LinkServer:
             ca_certificates=link.ca_certificates or request.ca_certificates,
             secret_hash=b"",
         )
-        others = {name: other for name, other in state.links.items() if other.peer_site != view.site}
-        await context.store.write(replace(state, links=others).with_link(activated))
+        other_links = {name: other for name, other in state.links.items() if other.peer_site != view.site}
+        await context.store.write(replace(state, links=other_links).with_link(activated_link))
         _log.info("secondary activated", id=link.id, cluster_id=view.site)

@@ -22,23 +22,25 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
     """Revoke what the report lists. Return it without the revocations, and with the names that only this site has."""
     tree = context.namespaces
     unrevoked: list[UnrevokedLease] = []
-    for namespace_id, lost in report.revocations.items():
+    for namespace_id, revocations in report.revocations.items():
         lineage = tree.store.find_by_id(namespace_id)
         if lineage is not None and not lineage.is_tainted:
             with tree.keep_open(namespace_id) as runtime:
-                await _revoke_tokens(runtime.components, lost)
-                unrevoked += await _revoke_leases(runtime.components, lost)
+                await _revoke_tokens(runtime.components, revocations)
+                unrevoked += await _revoke_leases(runtime.components, revocations)
         else:
             path = report.namespace_paths.get(namespace_id, f"{namespace_id}/")
-            unrevoked += [_describe_lease(path, *each) async for each in iter_yielding(_iter_leases(lost))]
+            unrevoked += [
+                _describe_lease(path, *lost_lease) async for lost_lease in iter_yielding(_iter_leases(revocations))
+            ]
     async for lease in iter_yielding(unrevoked):
         _log.warning("lost lease not revoked, its mount is missing", lease_id=lease.lease_id, account=lease.account)
     names = ObjectNames(tree)
     changes: dict[str, LostChange] = {}
     async for change in iter_yielding(report.changes):
-        named = change if change.is_named else names.describe(change.path, is_deleted=change.is_deleted)
-        if named is not None:
-            changes[named.path] = named
+        named_change = change if change.is_named else names.describe(change.path, is_deleted=change.is_deleted)
+        if named_change is not None:
+            changes[named_change.path] = named_change
     return replace(
         report,
         changes=[changes[path] for path in sorted(changes)],
@@ -48,9 +50,9 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
     )
 
 
-async def _revoke_tokens(components: Components, lost: LostRevocations) -> None:
+async def _revoke_tokens(components: Components, revocations: LostRevocations) -> None:
     """Revoke the tokens, except those that the old primary may have deleted only because an ancestor expired."""
-    expired = frozenset(lost.expired_tokens)
+    expired = frozenset(revocations.expired_tokens)
 
     def was_revoked(key: str) -> bool:
         entry = components.tokens.get_stored(key)
@@ -59,24 +61,24 @@ async def _revoke_tokens(components: Components, lost: LostRevocations) -> None:
             entry = components.tokens.get_stored(entry.parent)
         return is_stored and (entry is None or not entry.parent)
 
-    async for key in iter_yielding(lost.orphaning_tokens):
+    async for key in iter_yielding(revocations.orphaning_tokens):
         if was_revoked(key):
             await components.tokens.revoke_orphan(key)
-    await components.tokens.revoke(*[key async for key in iter_yielding(lost.tokens) if was_revoked(key)])
+    await components.tokens.revoke(*[key async for key in iter_yielding(revocations.tokens) if was_revoked(key)])
 
 
-async def _revoke_leases(components: Components, lost: LostRevocations) -> list[UnrevokedLease]:
+async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:
     """Make the leases due that the old primary revoked, and those that only it knew. Return those without a mount."""
     revoked = [
         lease_id
-        async for lease_id in iter_yielding(lost.lease_ids)
+        async for lease_id in iter_yielding(revocations.lease_ids)
         if (lease := components.leases.get_stored(lease_id)) is not None and not lease.is_token
     ]
     await components.leases.schedule_revocation(*revoked)
     reserved_keys: defaultdict[str, list[str]] = defaultdict(list)
-    async for key, lease_id in iter_yielding(lost.reservations):
+    async for key, lease_id in iter_yielding(revocations.reservations):
         reserved_keys[lease_id].append(key)
-    index, leases, unrevoked = LeaseIndex(components.scope), _iter_leases(lost), []
+    index, leases, unrevoked = LeaseIndex(components.scope), _iter_leases(revocations), []
     while page := list(islice(leases, PAGE_SIZE)):
         with index.view.transaction() as tx:
             for lease, account in page:
@@ -86,8 +88,8 @@ async def _revoke_leases(components: Components, lost: LostRevocations) -> list[
                 if mount is None or mount.tainted:
                     unrevoked.append(_describe_lease(components.namespace.path, lease, account))
                     continue
-                due = replace(lease, token="", expire_time=components.now(), due=DUE_IMMEDIATELY, is_held=False)
-                index.put(tx, replace(due, is_irrevocable=False, attempts=0), None)
+                due_lease = replace(lease, token="", expire_time=components.now(), due=DUE_IMMEDIATELY, is_held=False)
+                index.put(tx, replace(due_lease, is_irrevocable=False, attempts=0), None)
                 engine_tx = tx.at(components.scope.view(mount.storage_prefix))
                 for key in reserved_keys.get(lease.id, ()):
                     name = key.removeprefix(mount.storage_prefix)
@@ -98,9 +100,9 @@ async def _revoke_leases(components: Components, lost: LostRevocations) -> list[
     return unrevoked
 
 
-def _iter_leases(lost: LostRevocations) -> Iterator[tuple[Lease, str]]:
+def _iter_leases(revocations: LostRevocations) -> Iterator[tuple[Lease, str]]:
     """Yield the lost leases, each with the name of its account."""
-    return zip(map(decode_lease, lost.leases), chain(lost.accounts, repeat("")), strict=False)
+    return zip(map(decode_lease, revocations.leases), chain(revocations.accounts, repeat("")), strict=False)
 
 
 def _describe_lease(namespace_path: str, lease: Lease, account: str) -> UnrevokedLease:

@@ -107,9 +107,9 @@ def _halve(report: LossReport) -> LossReport:
     if report.unrevoked:
         return replace(report, is_exact=False, unrevoked=report.unrevoked[: len(report.unrevoked) // 2])
     revocations = {
-        namespace_id: LostRevocations(*(items[: len(items) // 2] for items in msgspec.structs.astuple(lost)))
-        for namespace_id, lost in report.revocations.items()
-        if any(msgspec.structs.astuple(lost))
+        namespace_id: LostRevocations(*(items[: len(items) // 2] for items in msgspec.structs.astuple(revocations)))
+        for namespace_id, revocations in report.revocations.items()
+        if any(msgspec.structs.astuple(revocations))
     }
     paths = {key: path for key, path in report.namespace_paths.items() if key in revocations}
     return replace(report, is_exact=False, revocations=revocations, namespace_paths=paths)

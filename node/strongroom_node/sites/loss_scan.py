@@ -35,14 +35,14 @@ async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
         await asyncio.sleep(0)
 
 
-async def build_loss_report(context: SiteContext, surviving: Position | None) -> LossReport:
+async def build_loss_report(context: SiteContext, last_surviving: Position | None) -> LossReport:
     """List what this site changed after a position. Without the log, deletions are unknown and it is not exact."""
-    if surviving is None:
+    if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
     try:
-        keys, is_exact = await _read_changed_keys(context, surviving), True
+        keys, is_exact = await _read_changed_keys(context, last_surviving), True
     except LogTruncated:
-        keys, is_exact = await _scan_written_keys(context, surviving.index), False
+        keys, is_exact = await _scan_written_keys(context, last_surviving.index), False
     names, revocations = ObjectNames(context.namespaces), _RevocationCollector(context)
     changes: dict[str, LostChange] = {}
     async for key in iter_yielding(keys):
@@ -51,22 +51,22 @@ async def build_loss_report(context: SiteContext, surviving: Position | None) ->
         if change is not None and not (is_deleted and change.path in changes):  # an upgrade moves a KV secret's key
             changes[change.path] = change
         revocations.add(key, is_deleted=is_deleted)
-    lost = await revocations.finish()
-    lineages = map(context.namespaces.store.find_by_id, lost)
+    lost_revocations = await revocations.finish()
+    lineages = map(context.namespaces.store.find_by_id, lost_revocations)
     return LossReport(
         id=random_uuid(),
         is_exact=is_exact,
-        last_index=surviving.index,
+        last_index=last_surviving.index,
         changes=[changes[path] for path in sorted(changes)],
-        revocations=lost,
-        namespace_paths={each.namespace.id: each.namespace.path for each in lineages if each is not None},
+        revocations=lost_revocations,
+        namespace_paths={lineage.namespace.id: lineage.namespace.path for lineage in lineages if lineage is not None},
     )
 
 
-async def _read_changed_keys(context: SiteContext, surviving: Position) -> dict[bytes, None]:
+async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> dict[bytes, None]:
     """Return the shared keys of all later commands. Raises LogTruncated."""
-    history, index = context.history, surviving.index
-    if not await context.has_position(surviving):
+    history, index = context.history, last_surviving.index
+    if not await context.has_position(last_surviving):
         raise LogTruncated("the log has another entry at the last surviving index")
     keys: dict[bytes, None] = {}
     while entries := await history.read_after(index, _READ_BYTES_MAX):
@@ -95,7 +95,7 @@ class _RevocationCollector:
         self._tree = context.namespaces
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
-        self._lost: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
+        self._revocations: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
         self._orphaning: set[str] = set()
         self._due_times: dict[str, float] = {}  # the latest expiry of each token that the log mentions
 
@@ -103,24 +103,24 @@ class _RevocationCollector:
         namespace_id, key = split_namespace(full_key.decode())
         if key.startswith("token/id/"):
             if is_deleted or decode_entry(self._barrier.read(full_key) or b"").revoked:
-                self._lost[namespace_id].tokens.append(key.removeprefix("token/id/"))
+                self._revocations[namespace_id].tokens.append(key.removeprefix("token/id/"))
         elif key.startswith("token/parent/") and is_deleted:
             parent, _, child = key.removeprefix("token/parent/").partition("/")
             stored = self._barrier.read(full_key.removesuffix(key.encode()) + b"token/id/" + child.encode())
             if stored is not None and not decode_entry(stored).revoked:
                 self._orphaning.add(parent)
         elif key.startswith("lease/due/"):
-            at, name = parse_due_key(key.removeprefix("lease/due/"))
+            due_at, name = parse_due_key(key.removeprefix("lease/due/"))
             token = name.rpartition("/")[2].partition(".")[0]
-            self._due_times[token] = max(at, self._due_times.get(token, 0.0))
+            self._due_times[token] = max(due_at, self._due_times.get(token, 0.0))
         elif key.startswith("lease/id/"):
             stored = self._barrier.read(full_key)
             if stored is None:
-                self._lost[namespace_id].lease_ids.append(key.removeprefix("lease/id/"))
+                self._revocations[namespace_id].lease_ids.append(key.removeprefix("lease/id/"))
             elif not (lease := decode_lease(stored)).is_token:
                 self._lease_ids.add(lease.id.encode())
-                self._lost[namespace_id].leases.append(stored)
-                self._lost[namespace_id].accounts.append(self._describe_account(namespace_id, lease))
+                self._revocations[namespace_id].leases.append(stored)
+                self._revocations[namespace_id].accounts.append(self._describe_account(namespace_id, lease))
         elif key.startswith("logical/") and not is_deleted:
             self._engine_keys.append(full_key)
 
@@ -134,15 +134,15 @@ class _RevocationCollector:
         async for full_key in pace(self._engine_keys if self._lease_ids else ()):
             if (value := self._barrier.read(full_key)) is not None and value in self._lease_ids:
                 namespace_id, key = split_namespace(full_key.decode())
-                self._lost[namespace_id].reservations.append((key, value.decode()))
+                self._revocations[namespace_id].reservations.append((key, value.decode()))
 
     async def finish(self) -> dict[str, LostRevocations]:
         await self._collect_reservations()
-        for lost in self._lost.values():
-            deleted, lost.tokens = lost.tokens, []
+        for revocations in self._revocations.values():
+            deleted, revocations.tokens = revocations.tokens, []
             for token in deleted:
                 if DUE_IMMEDIATELY < self._due_times.get(token, 0.0) <= self._now:
-                    lost.expired_tokens.append(token)
+                    revocations.expired_tokens.append(token)
                 else:
-                    (lost.orphaning_tokens if token in self._orphaning else lost.tokens).append(token)
-        return dict(self._lost)
+                    (revocations.orphaning_tokens if token in self._orphaning else revocations.tokens).append(token)
+        return dict(self._revocations)

@@ -75,15 +75,22 @@ class ObjectNames:
         namespace_id, key = split_namespace(key)
         if key.startswith(NAMESPACES_PREFIX + "id/"):
             return "sys/namespaces/" + self._get_namespace_path(key.rpartition("/")[2]).rstrip("/")
-        folder, _, rest = key.partition("/")
-        if folder in {"logical", "auth"}:
+        directory, _, rest = key.partition("/")
+        if directory in {"logical", "auth"}:
             uuid, _, name = rest.partition("/")
             path = _name_mount_record(self._get_mount(namespace_id, uuid), name)
         elif key.startswith(("core/mounts/", "core/auth/")):
             mount = self._get_mount(namespace_id, key.rpartition("/")[2])
             path = ("sys/" if mount.is_auth else "sys/mounts/") + mount.path.rstrip("/")
         else:
-            path = next((new + key.removeprefix(old) for old, new in _PATHS.items() if key.startswith(old)), "")
+            path = next(
+                (
+                    path_prefix + key.removeprefix(key_prefix)
+                    for key_prefix, path_prefix in _PATHS.items()
+                    if key.startswith(key_prefix)
+                ),
+                "",
+            )
             if not path and not key.startswith(_OMITTED_PREFIXES):
                 raise KeyError(key)
         return path and self._get_namespace_path(namespace_id) + path
@@ -120,5 +127,5 @@ def _name_mount_record(mount: Mount, name: str) -> str:
     """Return a secret's mount and name. Other engines name their records after their paths, as in `role/web`."""
     if not is_kv_mount(mount) or name == "config":
         return mount.path + name
-    folder, _, secret = name.partition("/")
-    return mount.path + secret if folder in {each.rstrip("/") for each in NAME_FOLDERS} else ""
+    directory, _, secret = name.partition("/")
+    return mount.path + secret if directory in {name_prefix.rstrip("/") for name_prefix in NAME_FOLDERS} else ""

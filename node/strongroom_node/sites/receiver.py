@@ -122,8 +122,8 @@ class LogReceiver:
         state = self._store.read_latest()
         # An unchanged position is stored again if it is still in flight, because freshness requires it to be applied.
         if shipment.position != progress.position or self._store.is_applying:
-            reached = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
-            applied = self._store.apply_shipped(merge_shared_operations(shipment.commands), reached)
+            new_progress = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
+            applied = self._store.apply_shipped(merge_shared_operations(shipment.commands), new_progress)
             if view.timelines != state.timelines and view.timelines and view.timelines[-1].site == view.site:
                 await self._store.write(replace(state, timelines=view.timelines))
             await applied

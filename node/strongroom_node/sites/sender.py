@@ -70,12 +70,12 @@ class LogSender:
         self._require_source(link)
         keyring = context.get_keyring()
         context.barrier.keys.by_term[keyring.active.term].sealed += max(pull.encryptions, 0)
-        reached = position.advance(entries)
+        new_position = position.advance(entries)
         return Shipment(
             "commands",
             tuple(_strip_local_records(entries)),
-            reached,
-            reached.index >= end,
+            new_position,
+            new_position.index >= end,
             phase,
             now,
             b"" if hash_keyring(keyring) == pull.keyring_hash else keyring.encode(),

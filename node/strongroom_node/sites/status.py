@@ -71,5 +71,5 @@ def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
     progress, lag = context.store.read_progress(), context.lag_seconds
     yield MetricReading("replication.fsm.last_remote_wal", progress.position.index)
     # After a restart during an outage no pull has returned, and an alert must still fire: compare the clocks.
-    known_time = progress.time or context.started_time
-    yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.now() - known_time)
+    reference_time = progress.time or context.started_time
+    yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.now() - reference_time)

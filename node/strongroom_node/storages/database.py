@@ -45,7 +45,7 @@ def build_dialect(config: ServerConfig) -> DatabaseDialect:
 
 def open_database_storage(context: StorageContext) -> OpenedStorage:
     """Open the local copy; the store connects when it starts. Raises ConfigInvalid or StorageError."""
-    directory, dialect = context.folder, build_dialect(context.config)
+    directory, dialect = context.directory, build_dialect(context.config)
     stanza = f'storage "{dialect.name}"'
     if directory is None:
         raise ConfigInvalid(f"{stanza} needs a path for its local copy")
@@ -59,7 +59,9 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
         )
     try:
         settings = _build_settings(context.config, dialect, load_or_create_node_id(directory))
-        store = open_database_store(directory, settings, on_failure=context.on_failure, handle_forwarded=context.answer)
+        store = open_database_store(
+            directory, settings, on_failure=context.on_failure, handle_forwarded=context.handle_forwarded
+        )
     except StoreLocked as error:
         raise StoreLocked(f"{error}: give each node its own `path` in {stanza}") from error
     except ClusterError as error:

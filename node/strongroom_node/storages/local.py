@@ -6,7 +6,7 @@ from strongroom_node.storages.registry import OpenedStorage, StorageContext, Sto
 
 
 def _open(context: StorageContext) -> OpenedStorage:
-    return OpenedStorage(open_store(context.folder, on_failure=context.on_failure), StandaloneBackend)
+    return OpenedStorage(open_store(context.directory, on_failure=context.on_failure), StandaloneBackend)
 
 
 STORAGE = StorageType("A single node, with its data in a directory or in memory.", _open)

@@ -73,11 +73,11 @@ def build_join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
     return tuple(targets)
 
 
-def _read_pem(text: str, file: str, wanted: str) -> str:
+def _read_pem(text: str, file: str, pem_type: str) -> str:
     """Return PEM from the configuration, or from the file that it names. Raises ConfigInvalid."""
     if text or not file:
         return text
-    if fault := diagnose_pem_file(Path(file), wanted):
+    if fault := diagnose_pem_file(Path(file), pem_type):
         raise ConfigInvalid(f"retry_join: {fault}")
     return Path(file).read_text(encoding="ascii", errors="ignore")  # only comments can be non-ASCII
 
@@ -107,23 +107,23 @@ def load_or_create_node_id(directory: Path) -> str:
         raise ConfigInvalid(f"{file} cannot be read: {error}") from error
 
 
-def require_own_data(folder: Path, node_id: str) -> None:
+def require_own_data(directory: Path, node_id: str) -> None:
     """Raise ConfigInvalid if the directory holds another node's data, as when two machines share a configuration.
 
     Two nodes with the same ID would both vote, possibly for different leaders in one term. A node may be renamed when
     an operator replaces the membership with `peers.json`.
     """
     try:
-        voter = (folder / VOTER_FILE).read_text(encoding="utf-8")
-        if voter == node_id or not (folder / VOTE_FILE).exists() or find_peers_file(folder) is not None:
+        voter = (directory / VOTER_FILE).read_text(encoding="utf-8")
+        if voter == node_id or not (directory / VOTE_FILE).exists() or find_peers_file(directory) is not None:
             return
     except FileNotFoundError:
         return
     except (OSError, ValueError, ClusterError) as error:
-        raise ConfigInvalid(f"{folder}: {error}") from error
+        raise ConfigInvalid(f"{directory}: {error}") from error
     raise ConfigInvalid(
-        f'{folder} has the data of the node "{voter}", and the configuration names this one "{node_id}": set node_id ='
-        f' "{voter}", or choose an empty directory to have "{node_id}" join as a new node'
+        f'{directory} has the data of the node "{voter}", and the configuration names this one "{node_id}":'
+        f' set node_id = "{voter}", or choose an empty directory to have "{node_id}" join as a new node'
     )
 
 

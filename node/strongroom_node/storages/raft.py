@@ -11,12 +11,14 @@ from strongroom_node.storages.registry import OpenedStorage, StorageContext, Sto
 
 def _open(context: StorageContext) -> OpenedStorage:
     storage = context.config.storage
-    if storage is None or storage.raft is None or context.folder is None:
+    if storage is None or storage.raft is None or context.directory is None:
         raise ConfigInvalid('storage "raft" needs a path')
     settings = build_raft_settings(context.config, storage.raft)
-    require_own_data(context.folder, settings.node_id)
-    store = open_raft_store(context.folder, settings, on_failure=context.on_failure, handle_forwarded=context.answer)
-    record_data_owner(context.folder, settings.node_id)
+    require_own_data(context.directory, settings.node_id)
+    store = open_raft_store(
+        context.directory, settings, on_failure=context.on_failure, handle_forwarded=context.handle_forwarded
+    )
+    record_data_owner(context.directory, settings.node_id)
     return OpenedStorage(store, partial(RaftBackend, store))
 
 

@@ -29,11 +29,11 @@ class StorageContext:
     """The arguments for opening a storage."""
 
     config: "ServerConfig"
-    folder: Path | None
+    directory: Path | None
     """The node's data directory; None if it stores no files."""
     on_failure: Callable[[BaseException], None]
     """Called once, on the event loop, when the storage can no longer be written."""
-    answer: "ForwardHandler"
+    handle_forwarded: "ForwardHandler"
     """Handles requests that other nodes forward."""
 
 
@@ -58,5 +58,5 @@ class StorageType:
 
 def find_storage(kind: str) -> StorageType:
     """Return the declaration of a storage type. The configuration parser has already validated the name."""
-    declared: StorageType = import_module(BUILTIN[kind]).STORAGE
-    return declared
+    storage_type: StorageType = import_module(BUILTIN[kind]).STORAGE
+    return storage_type

@@ -12,18 +12,18 @@ if TYPE_CHECKING:
 _MILLISECONDS: Final = 1000.0
 
 
-def register_audit_metrics(auditing: "AuditManager", metrics: Metrics) -> None:
+def register_audit_metrics(audit_manager: "AuditManager", metrics: Metrics) -> None:
     """Register a node's audit metrics."""
-    broker = auditing.broker
+    broker = audit_manager.broker
     metrics.watched += [
         ("audit.log_request_failure", WatchedCounter(lambda: broker.requests_lost)),
         ("audit.log_response_failure", WatchedCounter(lambda: broker.responses_lost)),
-        ("audit.spool.write", WatchedSummary(auditing.writer.write_seconds, _MILLISECONDS)),
+        ("audit.spool.write", WatchedSummary(audit_manager.writer.write_seconds, _MILLISECONDS)),
     ]
-    metrics.readings.append(lambda: _collect_readings(auditing))
+    metrics.readings.append(lambda: _collect_readings(audit_manager))
 
 
-def _collect_readings(auditing: "AuditManager") -> Iterator[MetricReading]:
-    yield MetricReading("audit.spool.bytes", auditing.spool.size)
-    for feeder in auditing.deliveries:
-        yield MetricReading("audit.device.lag", feeder.lag_seconds, (("device", feeder.path),))
+def _collect_readings(audit_manager: "AuditManager") -> Iterator[MetricReading]:
+    yield MetricReading("audit.spool.bytes", audit_manager.spool.size)
+    for delivery in audit_manager.deliveries:
+        yield MetricReading("audit.device.lag", delivery.lag_seconds, (("device", delivery.path),))

@@ -101,7 +101,7 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
         status = schedules.get_status(name)
         if status.ended:
             yield MetricReading("autosnapshots.last.success.time", int(status.ended), labels)
-            yield MetricReading("autosnapshots.last.verified.time", int(status.passed), labels)
+            yield MetricReading("autosnapshots.last.verified.time", int(status.passed_at), labels)
         if name not in schedules.usage:
             continue
         count, size = schedules.usage[name]

@@ -40,8 +40,8 @@ class MetricFamily:
 
 def to_prometheus_name(name: str) -> str:
     """Convert a name such as `vault.core.unsealed` to a valid Prometheus metric name."""
-    flat = _INVALID_CHARACTERS.sub("_", name)
-    return f"_{flat}" if flat[:1].isdigit() else flat
+    sanitized = _INVALID_CHARACTERS.sub("_", name)
+    return f"_{sanitized}" if sanitized[:1].isdigit() else sanitized
 
 
 def render_prometheus(families: Iterable[MetricFamily]) -> str:
@@ -54,14 +54,16 @@ def render_prometheus(families: Iterable[MetricFamily]) -> str:
             if family.kind != "summary":
                 lines.append(f"{name}{_format_labels(point.labels)} {_format_number(point.value)}")
                 continue
-            for at, value in zip(QUANTILES, point.quantiles, strict=True):
-                lines.append(f"{name}{_format_labels((*point.labels, ('quantile', f'{at}')))} {_format_number(value)}")
+            for quantile, value in zip(QUANTILES, point.quantiles, strict=True):
+                lines.append(
+                    f"{name}{_format_labels((*point.labels, ('quantile', f'{quantile}')))} {_format_number(value)}"
+                )
             lines.append(f"{name}_sum{_format_labels(point.labels)} {_format_number(point.value)}")
             lines.append(f"{name}_count{_format_labels(point.labels)} {point.count}")
     return "\n".join(lines) + "\n"
 
 
-def render_json_summary(families: Iterable[MetricFamily], at: float) -> bytes:
+def render_json_summary(families: Iterable[MetricFamily], unix_time: float) -> bytes:
     """Render the last interval in the JSON format of `GET sys/metrics`."""
     gauges: list[dict[str, Any]] = []
     counters: list[dict[str, Any]] = []
@@ -74,7 +76,7 @@ def render_json_summary(families: Iterable[MetricFamily], at: float) -> bytes:
             elif point.interval.count:
                 aggregate = _format_aggregate(family.name, point.interval, labels)
                 (counters if family.kind == "counter" else samples).append(aggregate)
-    timestamp = datetime.fromtimestamp(at - at % INTERVAL_SECONDS, UTC)
+    timestamp = datetime.fromtimestamp(unix_time - unix_time % INTERVAL_SECONDS, UTC)
     body = {
         "Timestamp": timestamp.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),
         "Gauges": gauges,
@@ -102,8 +104,8 @@ def _format_aggregate(name: str, interval: IntervalStats, labels: dict[str, str]
 def _format_labels(labels: Labels) -> str:
     if not labels:
         return ""
-    inner = ",".join(f'{_INVALID_CHARACTERS.sub("_", name)}="{_escape_label_value(value)}"' for name, value in labels)
-    return f"{{{inner}}}"
+    pairs = ",".join(f'{_INVALID_CHARACTERS.sub("_", name)}="{_escape_label_value(value)}"' for name, value in labels)
+    return f"{{{pairs}}}"
 
 
 def _escape_label_value(value: str) -> str:

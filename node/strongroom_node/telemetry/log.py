@@ -14,7 +14,7 @@ from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
 
 LEVELS: Final[Mapping[str, int]] = {"trace": 0, "debug": 10, "info": 20, "warn": 30, "error": 40}
-_OTHER_WORDS: Final = {"warning": "warn", "err": "error", "notice": "info"}
+_LEVEL_ALIASES: Final = {"warning": "warn", "err": "error", "notice": "info"}
 
 NAMES: Final = (
     "audit", "core", "expiration", "http", "identity", "policy", "quotas", "seals", "server", "storage", "telemetry",
@@ -23,7 +23,7 @@ NAMES: Final = (
 """Loggers that are registered before their first message."""
 
 LOGGERS_MAX: Final = 256
-_NOBODY: Final = 100
+_ABOVE_ALL_LEVELS: Final = 100
 """A level above all others."""
 
 _EVENT: Final = "event"
@@ -47,7 +47,7 @@ class LogSettings:
 def parse_level(text: str) -> str | None:
     """Return the level for any of Vault's level names, or None if the name is unknown."""
     word = text.strip().lower()
-    word = _OTHER_WORDS.get(word, word)
+    word = _LEVEL_ALIASES.get(word, word)
     return word if word in LEVELS else None
 
 
@@ -61,7 +61,7 @@ def get_display_name(logger_name: str) -> str:
     return logger_name
 
 
-class _Named:
+class _NamedLog:
     """A log and a logger name, which structlog passes to its wrapper class."""
 
     __slots__ = ("log", "name")
@@ -102,8 +102,8 @@ class _Logger(structlog.BoundLoggerBase):
         self._log_event(40, "error", event, {"exc_info": True, **fields})
 
     def _log_event(self, number: int, level: str, event: str, fields: dict[str, Any]) -> None:
-        named: _Named = self._logger
-        if number >= named.log.get_threshold(named.name):
+        named_log: _NamedLog = self._logger
+        if number >= named_log.log.get_threshold(named_log.name):
             self._proxy_to_logger(level, event, **fields)
 
 
@@ -126,12 +126,12 @@ class ServerLog:
         self._stream = sys.stderr if stream is None else stream
         self._now = now
         self._default = settings.level
-        self._own: dict[str, str] = {}
+        self._logger_levels: dict[str, str] = {}
         self._names: dict[str, None] = dict.fromkeys(NAMES)
         self._numbers: dict[str, int] = {}
         self._format = FORMATS[settings.format]
-        self._taps: dict[Callable[[LogMessage], None], int] = {}
-        self._tapped = _NOBODY
+        self._subscribers: dict[Callable[[LogMessage], None], int] = {}
+        self._subscriber_threshold = _ABOVE_ALL_LEVELS
         self._file: LogFile | None = None
         if settings.file:
             self._file = LogFile(
@@ -151,33 +151,36 @@ class ServerLog:
             return level_number
         if len(self._names) < LOGGERS_MAX:
             self._names[name] = None
-            self._numbers[name] = min(LEVELS[self._default], self._tapped)
-        return min(self._get_output_threshold(name), self._tapped)
+            self._numbers[name] = min(LEVELS[self._default], self._subscriber_threshold)
+        return min(self._get_output_threshold(name), self._subscriber_threshold)
 
     @property
     def lowest_threshold(self) -> int:
         """Return the lowest numeric threshold of all loggers."""
-        return min(self._tapped, *(self._get_output_threshold(name) for name in self._names))
+        return min(self._subscriber_threshold, *(self._get_output_threshold(name) for name in self._names))
 
     def _get_output_threshold(self, name: str) -> int:
         """Return a logger's numeric threshold for the terminal and the file."""
-        return LEVELS[self._own.get(name, self._default)]
+        return LEVELS[self._logger_levels.get(name, self._default)]
 
     def set_level(self, level: str, name: str = "") -> None:
         """Set the level of one logger or all. An empty level restores the configured one; unknown names are ignored."""
         if name:
             if name not in self._names:
                 return
-            self._own.pop(name, None)
+            self._logger_levels.pop(name, None)
             if level:
-                self._own[name] = level
+                self._logger_levels[name] = level
         else:
-            self._own = dict.fromkeys(self._names, level) if level else {}
+            self._logger_levels = dict.fromkeys(self._names, level) if level else {}
         self._update_thresholds()
 
     def _update_thresholds(self) -> None:
-        self._tapped = min(self._taps.values(), default=_NOBODY)
-        self._numbers = {known: min(self._get_output_threshold(known), self._tapped) for known in self._names}
+        self._subscriber_threshold = min(self._subscribers.values(), default=_ABOVE_ALL_LEVELS)
+        self._numbers = {
+            logger_name: min(self._get_output_threshold(logger_name), self._subscriber_threshold)
+            for logger_name in self._names
+        }
 
     def configure_level(self, level: str) -> None:
         """Change the configured level and reset every logger to it."""
@@ -186,16 +189,16 @@ class ServerLog:
 
     def levels(self) -> dict[str, str]:
         """Return the level of every registered logger."""
-        return {name: self._own.get(name, self._default) for name in sorted(self._names)}
+        return {name: self._logger_levels.get(name, self._default) for name in sorted(self._names)}
 
     # --- writing
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a message to every output and listener whose threshold it meets. Never raises."""
         entry, number = LogMessage(self._now(), level, name, event, fields), LEVELS[level]
-        for tap, least in tuple(self._taps.items()):
-            if number >= least:
-                tap(entry)
+        for subscriber, threshold in tuple(self._subscribers.items()):
+            if number >= threshold:
+                subscriber(entry)
         if number < self._get_output_threshold(name):
             return
         line = self._format(entry)
@@ -212,11 +215,11 @@ class ServerLog:
 
         The listener also receives messages below the configured log level. It may be called from any thread.
         """
-        self._taps[listener] = LEVELS[level]
+        self._subscribers[listener] = LEVELS[level]
         self._update_thresholds()
 
         def close() -> None:
-            self._taps.pop(listener, None)
+            self._subscribers.pop(listener, None)
             self._update_thresholds()
 
         return close
@@ -244,7 +247,7 @@ class ServerLog:
             processors=[_format_exc_info, self._finish],
             wrapper_class=_Logger,
             context_class=dict,
-            logger_factory=lambda *names: _Named(self, get_display_name(names[0] if names else "")),
+            logger_factory=lambda *names: _NamedLog(self, get_display_name(names[0] if names else "")),
             cache_logger_on_first_use=False,
         )
         root = logging.getLogger()
@@ -268,10 +271,10 @@ class ServerLog:
         loop.set_exception_handler(handle)
 
     def _finish(self, logger: Any, method: str, fields: structlog.typing.EventDict) -> str:
-        named: _Named = logger
-        if (namespace_id := self._get_tenant_id()) and not named.name.startswith(_NODE_LOGGERS):
+        named_log: _NamedLog = logger
+        if (namespace_id := self._get_tenant_id()) and not named_log.name.startswith(_NODE_LOGGERS):
             fields.setdefault("namespace", namespace_id)  # a mount's path alone could be any tenant's, or root's
-        self.write(method, named.name, str(fields.pop(_EVENT, "")), fields)
+        self.write(method, named_log.name, str(fields.pop(_EVENT, "")), fields)
         raise structlog.DropEvent
 
 

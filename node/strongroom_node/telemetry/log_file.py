@@ -11,12 +11,12 @@ _DEFAULT_NAME: Final = "vault.log"
 _NANOSECONDS: Final = 1_000_000_000
 
 
-def resolve_log_path(configured: str) -> Path:
+def resolve_log_path(configured_path: str) -> Path:
     """Return the log file's path.
 
     A directory (trailing slash) gets `vault.log`; a name without a suffix gets `.log`.
     """
-    path = Path(configured) / _DEFAULT_NAME if configured.endswith("/") else Path(configured)
+    path = Path(configured_path) / _DEFAULT_NAME if configured_path.endswith("/") else Path(configured_path)
     return path if path.suffix else path.with_name(path.name + ".log")
 
 
@@ -73,16 +73,16 @@ class LogFile:
         self._size = os.fstat(self._file).st_size
         self._started_at = self._now()
 
-    def _is_full(self, more: int) -> bool:
-        if 0 < self._bytes_max < self._size + more and self._size:
+    def _is_full(self, added_bytes: int) -> bool:
+        if 0 < self._bytes_max < self._size + added_bytes and self._size:
             return True
         return self._seconds_max > 0 and self._size > 0 and self._now() - self._started_at >= self._seconds_max
 
     def _rotate_file(self) -> None:
         self.close()
-        stamp = int(self._now() * _NANOSECONDS)
+        timestamp = int(self._now() * _NANOSECONDS)
         with suppress(OSError):  # if the rename fails, keep logging under the same name
-            self.path.rename(self.path.with_name(f"{self.path.stem}-{stamp}{self.path.suffix}"))
+            self.path.rename(self.path.with_name(f"{self.path.stem}-{timestamp}{self.path.suffix}"))
         self._open()
         with suppress(OSError):
             self._delete_old_files()
@@ -91,7 +91,7 @@ class LogFile:
         if self._files_max == 0:
             return
         prefix = f"{self.path.stem}-"
-        old = [
+        rotated_files = [
             (int(digits), log_file)
             for log_file in self.path.parent.iterdir()
             if log_file.suffix == self.path.suffix
@@ -99,5 +99,5 @@ class LogFile:
             and (digits := log_file.stem.removeprefix(prefix)).isdecimal()
         ]
         retained_count = max(self._files_max, 0)
-        for _, log_file in sorted(old, reverse=True)[retained_count:]:
+        for _, log_file in sorted(rotated_files, reverse=True)[retained_count:]:
             log_file.unlink(missing_ok=True)

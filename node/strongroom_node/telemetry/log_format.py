@@ -32,9 +32,9 @@ LABELS: Final[Mapping[str, str]] = {
 
 @dataclass(frozen=True, slots=True)
 class LogMessage:
-    """A log message. `at` is in Unix seconds, and `level` is one of the five level names."""
+    """A log message. `timestamp` is in Unix seconds, and `level` is one of the five level names."""
 
-    at: float
+    timestamp: float
     level: str
     name: str
     event: str
@@ -43,7 +43,7 @@ class LogMessage:
 
 def format_standard_line(entry: LogMessage) -> str:
     """Format an entry as `TIME [LEVEL] name: event: key=value`, followed by a newline."""
-    timestamp = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    timestamp = datetime.fromtimestamp(entry.timestamp, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     name = f" {_format_value(entry.name)}:" if entry.name else ""
     event = _escape_unprintable(_sanitize_value(entry.event))
     fields = " ".join(f"{_format_value(key)}={_format_value(value)}" for key, value in entry.fields.items())
@@ -52,7 +52,7 @@ def format_standard_line(entry: LogMessage) -> str:
 
 def format_json_line(entry: LogMessage) -> str:
     """Format an entry as a line of JSON with `@level`, `@message`, `@module` and `@timestamp`."""
-    timestamp = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+    timestamp = datetime.fromtimestamp(entry.timestamp, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
     line: dict[str, Any] = {"@level": entry.level, "@message": _sanitize_value(entry.event), "@timestamp": timestamp}
     if entry.name:
         line["@module"] = entry.name
@@ -67,10 +67,10 @@ FORMATS: Final[Mapping[str, Callable[[LogMessage], str]]] = {"standard": format_
 def format_exception(error: BaseException) -> str:
     """Format an exception chain by type and location: `KeyError at store.py:12 get < pipeline.py:40 handle`."""
     parts: list[str] = []
-    seen: BaseException | None = error
-    while seen is not None and len(parts) < _CAUSES_MAX:
-        parts.append(f"{type(seen).__name__}{_format_frames(seen.__traceback__)}")
-        seen = seen.__cause__ or (None if seen.__suppress_context__ else seen.__context__)
+    current: BaseException | None = error
+    while current is not None and len(parts) < _CAUSES_MAX:
+        parts.append(f"{type(current).__name__}{_format_frames(current.__traceback__)}")
+        current = current.__cause__ or (None if current.__suppress_context__ else current.__context__)
     return " from ".join(parts)
 
 

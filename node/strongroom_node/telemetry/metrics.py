@@ -27,7 +27,7 @@ from strongroom_node.telemetry.processes import render_process_metrics
 from strongroom_node.telemetry.series import BoundedSeries, Counter, Labels, Summary, WatchedCounter, WatchedSummary
 
 PROMETHEUS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
-_BY_NAME: Final = {declared.name: declared for declared in DECLARED}
+_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
 TENANT_MOUNTS: Final = "sys/namespaces/"
 """The mount label of all mounts outside the root namespace. Tenants could otherwise create any number of series."""
 
@@ -133,7 +133,7 @@ class Metrics:
         (self._logins if is_login else self._requests).observe(milliseconds)
         if mount_path:
             key = (operation, mount_path)
-            route = self._routes.kept.get(key) or self._routes.get(key)
+            route = self._routes.by_key.get(key) or self._routes.get(key)
             if route is not None:
                 route.observe(milliseconds)
 
@@ -178,35 +178,35 @@ class Metrics:
 
     def tick(self) -> None:
         """Close the current interval. Called every ten seconds."""
-        for summary in (self._requests, self._logins, *self._routes.kept.values()):
+        for summary in (self._requests, self._logins, *self._routes.by_key.values()):
             summary.tick()
         for summaries in self._summaries.values():
-            for summary in summaries.kept.values():
+            for summary in summaries.by_key.values():
                 summary.tick()
         for counters in self._counters.values():
-            for counter in counters.kept.values():
+            for counter in counters.by_key.values():
                 counter.tick()
-        for _, watched in self.watched:
-            watched.tick()
+        for _, watched_series in self.watched:
+            watched_series.tick()
 
     def drop_unmounted_routes(self, mount_paths: Iterable[str]) -> None:
         """Drop the series of mounts that are not in `mount_paths`."""
         current_mounts = set(mount_paths)
 
-        def is_gone(labels: Labels) -> bool:
+        def is_unmounted(labels: Labels) -> bool:
             return any(name in {"mount", "mount_point"} and value not in current_mounts for name, value in labels)
 
         self._routes.remove_where(lambda route: route[1] not in current_mounts)
         for counters in self._counters.values():
-            counters.remove_where(is_gone)
+            counters.remove_where(is_unmounted)
         for summaries in self._summaries.values():
-            summaries.remove_where(is_gone)
+            summaries.remove_where(is_unmounted)
 
     # --- reading
 
     def collect_families(self) -> list[MetricFamily]:
         """Return all metrics that pass the prefix filters, under their full names."""
-        shown = []
+        allowed_families = []
         for family in self._collect_families():
             name = f"{self.settings.prefix}.{family.name}" if self.settings.prefix else family.name
             if not self._is_allowed(name):
@@ -214,11 +214,11 @@ class Metrics:
             if family.kind == "gauge" and self.settings.hostname:
                 name = f"{self.settings.prefix}.{self.settings.hostname}.{family.name}"
             points = [self._add_host_label(point) for point in family.points]
-            shown.append(MetricFamily(name, family.kind, family.help, points))
-        return shown
+            allowed_families.append(MetricFamily(name, family.kind, family.help, points))
+        return allowed_families
 
     def render(self, requested_format: str, accept: str = "") -> EncodedResponse:
-        """Build the `sys/metrics` response: text if `wanted` is `prometheus`, or the JSON summary if it is empty.
+        """Build the `sys/metrics` response: text for the format `prometheus`, or the JSON summary if none is requested.
 
         `accept` is the Accept header. A scraper that accepts OpenMetrics gets the text without naming a format.
         """
@@ -230,33 +230,35 @@ class Metrics:
             text = render_prometheus(self.collect_families()) + render_process_metrics(self._pids())
             return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)
         if requested_format:
-            shown = json.dumps(requested_format[:64])
-            return EncodedResponse(400, f"metric response format {shown} unknown".encode(), "text/plain")
+            quoted_format = json.dumps(requested_format[:64])
+            return EncodedResponse(400, f"metric response format {quoted_format} unknown".encode(), "text/plain")
         return EncodedResponse(200, render_json_summary(self.collect_families(), self._now()))
 
     def _collect_families(self) -> Iterator[MetricFamily]:
         yield self._build_summary_family("core.handle_request", self._requests)
         yield self._build_summary_family("core.handle_login_request", self._logins)
         routes: dict[str, list[Summary]] = {}
-        for (operation, mount), series in self._routes.kept.items():
+        for (operation, mount), series in self._routes.by_key.items():
             routes.setdefault(f"route.{operation}.{mount.replace('/', '-')}", []).append(series)
-        declared = _BY_NAME["route.{operation}.{mount}"]
-        seen: set[str] = set()
-        for name, some in routes.items():
-            if to_prometheus_name(name) not in seen:  # distinct mount paths may map to the same Prometheus name
-                seen.add(to_prometheus_name(name))
-                yield MetricFamily(name, "summary", declared.help, [_build_summary_point(some[0])])
+        declaration = _BY_NAME["route.{operation}.{mount}"]
+        seen_names: set[str] = set()
+        for name, route_series in routes.items():
+            if to_prometheus_name(name) not in seen_names:  # distinct mount paths may map to the same Prometheus name
+                seen_names.add(to_prometheus_name(name))
+                yield MetricFamily(name, "summary", declaration.help, [_build_summary_point(route_series[0])])
         for name, summaries in self._summaries.items():
             yield self._build_family(
-                name, [_build_summary_point(series, labels) for labels, series in summaries.kept.items()]
+                name, [_build_summary_point(series, labels) for labels, series in summaries.by_key.items()]
             )
         for name, counters in self._counters.items():
             yield self._build_family(
-                name, [_build_counter_point(series, labels) for labels, series in counters.kept.items()]
+                name, [_build_counter_point(series, labels) for labels, series in counters.by_key.items()]
             )
-        for name, watched in self.watched:
+        for name, watched_series in self.watched:
             point = (
-                _build_summary_point(watched) if isinstance(watched, WatchedSummary) else _build_counter_point(watched)
+                _build_summary_point(watched_series)
+                if isinstance(watched_series, WatchedSummary)
+                else _build_counter_point(watched_series)
             )
             yield self._build_family(name, [point])
         gauges = {name: [MetricPoint(*item) for item in values.items()] for name, values in self._gauges.items()}
@@ -271,11 +273,11 @@ class Metrics:
         yield from self.usage
 
     def _build_family(self, name: str, points: list[MetricPoint]) -> MetricFamily:
-        declared = _BY_NAME[name]
-        if "cluster" in declared.labels:
+        declaration = _BY_NAME[name]
+        if "cluster" in declaration.labels:
             cluster = ("cluster", self._cluster())
             points = [replace(point, labels=tuple(sorted((*point.labels, cluster)))) for point in points]
-        return MetricFamily(name, declared.kind, declared.help, points)
+        return MetricFamily(name, declaration.kind, declaration.help, points)
 
     def _build_summary_family(self, name: str, series: Summary | WatchedSummary) -> MetricFamily:
         return self._build_family(name, [_build_summary_point(series)])
@@ -288,10 +290,10 @@ class Metrics:
 
     def _is_allowed(self, name: str) -> bool:
         """Apply the prefix filters to a name. The longest matching prefix wins."""
-        best, allowed = -1, self.settings.allows_by_default
+        longest_match, allowed = -1, self.settings.allows_by_default
         for rule in self.settings.filters:
-            if len(rule) > best and name.startswith(rule[1:]):
-                best, allowed = len(rule), rule.startswith("+")
+            if len(rule) > longest_match and name.startswith(rule[1:]):
+                longest_match, allowed = len(rule), rule.startswith("+")
         return allowed
 
 

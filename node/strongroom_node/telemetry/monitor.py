@@ -15,7 +15,7 @@ LINES_MAX: Final = 4096
 Further lines are dropped.
 """
 
-SILENCE_SECONDS: Final = 1.0
+IDLE_SECONDS: Final = 1.0
 """Idle time after which an empty chunk is yielded, so that the connection can be checked."""
 
 
@@ -29,28 +29,28 @@ class LogStream:
         self._log, self._level, self._render, self._changed = log, level, render, changed
         self._lines: deque[str] = deque()
         self._dropped = 0
-        self._arrived = asyncio.Event()
+        self._line_available = asyncio.Event()
         self._loop = asyncio.get_running_loop()
-        self._leave: Callable[[], None] | None = None
+        self._unsubscribe: Callable[[], None] | None = None
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield chunks, each with all lines logged since the previous one."""
-        self._leave = self._log.subscribe(self._buffer_entry, self._level)
+        self._unsubscribe = self._log.subscribe(self._buffer_entry, self._level)
         self._changed()
         yield b""  # start the response immediately
         while True:
             with suppress(TimeoutError):
                 # In Python 3.11, `wait_for` loses a cancellation that coincides with a new line.
-                async with asyncio.timeout(SILENCE_SECONDS):
-                    await self._arrived.wait()
-            self._arrived.clear()
+                async with asyncio.timeout(IDLE_SECONDS):
+                    await self._line_available.wait()
+            self._line_available.clear()
             yield self._drain_buffer()
 
     def close(self) -> None:
         """Unsubscribe from the log."""
-        if self._leave is not None:
-            self._leave()
-            self._leave = None
+        if self._unsubscribe is not None:
+            self._unsubscribe()
+            self._unsubscribe = None
             self._changed()
 
     def _buffer_entry(self, entry: LogMessage) -> None:
@@ -61,13 +61,13 @@ class LogStream:
             return
         if self._dropped:
             missing = LogMessage(
-                entry.at, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped}
+                entry.timestamp, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped}
             )
             self._lines.append(self._render(missing))
             self._dropped = 0
         self._lines.append(self._render(entry))
         with suppress(RuntimeError):  # the loop is closed, so there is no reader
-            self._loop.call_soon_threadsafe(self._arrived.set)
+            self._loop.call_soon_threadsafe(self._line_available.set)
 
     def _drain_buffer(self) -> bytes:
         return "".join(self._lines.popleft() for _ in range(len(self._lines))).encode(errors="backslashreplace")

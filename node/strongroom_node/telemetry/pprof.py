@@ -49,31 +49,37 @@ def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
     """Encode a gzip-compressed `Profile` message. `at_nanoseconds` is Unix time."""
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
-    places: dict[StackFrame, int] = {}
+    frame_ids: dict[StackFrame, int] = {}
 
-    def text(profile_kind: str) -> int:
+    def intern_string(profile_kind: str) -> int:
         return texts.setdefault(profile_kind, len(texts))
 
-    def kind(profile_kind: tuple[str, str]) -> bytes:
-        return _encode_int_field(1, text(profile_kind[0])) + _encode_int_field(2, text(profile_kind[1]))
+    def encode_value_type(profile_kind: tuple[str, str]) -> bytes:
+        return _encode_int_field(1, intern_string(profile_kind[0])) + _encode_int_field(
+            2, intern_string(profile_kind[1])
+        )
 
-    parts = [_encode_bytes_field(1, kind(each)) for each in profile.kinds]
+    parts = [_encode_bytes_field(1, encode_value_type(value_type)) for value_type in profile.kinds]
     for stack, values in profile.stacks.items():
-        location_ids = [places.setdefault(frame, len(places) + 1) for frame in stack]
+        location_ids = [frame_ids.setdefault(frame, len(frame_ids) + 1) for frame in stack]
         parts.append(_encode_bytes_field(2, _encode_packed_field(1, location_ids) + _encode_packed_field(2, values)))
-    for frame, number in places.items():
+    for frame, number in frame_ids.items():
         function = functions.setdefault(frame[:2], len(functions) + 1)
         line = _encode_int_field(1, function) + _encode_int_field(2, frame.line)
         parts.append(_encode_bytes_field(4, _encode_int_field(1, number) + _encode_bytes_field(4, line)))
     for (name, file), number in functions.items():
-        named = _encode_int_field(2, text(name)) + _encode_int_field(3, text(name)) + _encode_int_field(4, text(file))
-        parts.append(_encode_bytes_field(5, _encode_int_field(1, number) + named))
+        function_fields = (
+            _encode_int_field(2, intern_string(name))
+            + _encode_int_field(3, intern_string(name))
+            + _encode_int_field(4, intern_string(file))
+        )
+        parts.append(_encode_bytes_field(5, _encode_int_field(1, number) + function_fields))
     period = (
-        _encode_bytes_field(11, kind(profile.kinds[-1])) + _encode_int_field(12, profile.period)
+        _encode_bytes_field(11, encode_value_type(profile.kinds[-1])) + _encode_int_field(12, profile.period)
         if profile.period
         else b""
     )
-    parts += [_encode_bytes_field(6, each.encode(errors="replace")) for each in texts]
+    parts += [_encode_bytes_field(6, value_type.encode(errors="replace")) for value_type in texts]
     parts += [_encode_int_field(9, at_nanoseconds), _encode_int_field(10, profile.duration_nanoseconds), period]
     return gzip.compress(b"".join(parts), 6, mtime=0)
 

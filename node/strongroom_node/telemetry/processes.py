@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
-_OF_ONE: Final = frozenset({"process_start_time_seconds", "process_max_fds"})
+_PER_PROCESS_METRICS: Final = frozenset({"process_start_time_seconds", "process_max_fds"})
 """Metrics that must not be summed across processes."""
 
 
@@ -46,17 +46,17 @@ class _Sum:
     def collect(self) -> Iterator["Metric"]:
         from prometheus_client import ProcessCollector  # noqa: PLC0415 -- as above
 
-        collected: dict[str, Any] = {}
+        families: dict[str, Any] = {}
         for pid in self._pids:
             for metric in ProcessCollector(pid=lambda pid=pid: pid, registry=None).collect():  # type: ignore[misc]
-                if metric.name not in collected:
-                    collected[metric.name] = metric
-                elif metric.name not in _OF_ONE:
-                    _add_to_samples(collected[metric.name], metric.samples[0].value)
-        if "process_cpu_seconds" in collected:
+                if metric.name not in families:
+                    families[metric.name] = metric
+                elif metric.name not in _PER_PROCESS_METRICS:
+                    _add_to_samples(families[metric.name], metric.samples[0].value)
+        if "process_cpu_seconds" in families:
             children_usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-            _add_to_samples(collected["process_cpu_seconds"], children_usage.ru_utime + children_usage.ru_stime)
-        yield from collected.values()
+            _add_to_samples(families["process_cpu_seconds"], children_usage.ru_utime + children_usage.ru_stime)
+        yield from families.values()
 
 
 def _add_to_samples(metric: "Metric", value: float) -> None:

@@ -40,10 +40,10 @@ def profile_heap() -> Profile:
     """Profile the objects that the garbage collector tracks, by type. Sizes are shallow."""
     counts: Counter[type[Any]] = Counter()
     sizes: Counter[type[Any]] = Counter()
-    for each in gc.get_objects():
-        kind = type(each)
+    for tracked_object in gc.get_objects():
+        kind = type(tracked_object)
         counts[kind] += 1
-        sizes[kind] += sys.getsizeof(each, 0)
+        sizes[kind] += sys.getsizeof(tracked_object, 0)
     stacks: dict[Stack, tuple[int, ...]] = {
         (StackFrame(f"{kind.__module__}.{kind.__qualname__}"),): (counts[kind], size)
         for kind, size in sizes.most_common(_TYPES_MAX)
@@ -51,24 +51,24 @@ def profile_heap() -> Profile:
     return Profile((("inuse_objects", "count"), ("inuse_space", "bytes")), stacks)
 
 
-def profile_cpu(seconds: float, is_over: threading.Event) -> Profile:
-    """Sample the CPU time of this process's threads by stack. Blocks for `seconds` or until `is_over` is set."""
-    looks: Counter[Stack] = Counter()
+def profile_cpu(seconds: float, stop_event: threading.Event) -> Profile:
+    """Sample the CPU time of this process's threads by stack. Blocks for `seconds` or until `stop_event` is set."""
+    sample_counts: Counter[Stack] = Counter()
     used: Counter[Stack] = Counter()
     before: dict[int, int] = {}
-    started_at, own = time.monotonic_ns(), threading.get_ident()
-    while time.monotonic_ns() < started_at + seconds * 1e9 and not is_over.wait(SAMPLE_INTERVAL_SECONDS):
+    started_at, own_thread = time.monotonic_ns(), threading.get_ident()
+    while time.monotonic_ns() < started_at + seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
         for thread, frame in _get_thread_frames().items():
-            spent = _read_cpu_time(thread)
-            gained = spent - before.get(thread, spent)
-            before[thread] = spent
-            if gained > 0 and thread != own:
+            cpu_time = _read_cpu_time(thread)
+            cpu_delta = cpu_time - before.get(thread, cpu_time)
+            before[thread] = cpu_time
+            if cpu_delta > 0 and thread != own_thread:
                 stack = _capture_stack(frame)
-                looks[stack] += 1
-                used[stack] += gained
+                sample_counts[stack] += 1
+                used[stack] += cpu_delta
     return Profile(
         (("samples", "count"), ("cpu", "nanoseconds")),
-        {stack: (count, used[stack]) for stack, count in looks.items()},
+        {stack: (count, used[stack]) for stack, count in sample_counts.items()},
         period=int(SAMPLE_INTERVAL_SECONDS * 1e9),
         duration_nanoseconds=time.monotonic_ns() - started_at,
     )
@@ -87,22 +87,22 @@ def _get_thread_frames() -> dict[int, FrameType]:
 
 
 def _capture_stack(frame: FrameType | None) -> Stack:
-    places: list[StackFrame] = []
-    while frame is not None and len(places) < _DEPTH_MAX:
-        places.append(_describe_frame(frame.f_code, frame.f_lineno))
+    frames: list[StackFrame] = []
+    while frame is not None and len(frames) < _DEPTH_MAX:
+        frames.append(_describe_frame(frame.f_code, frame.f_lineno))
         frame = frame.f_back
-    return tuple(places)
+    return tuple(frames)
 
 
-def _capture_task_stack(waiting: Coroutine[Any, Any, Any] | Any) -> Stack:
+def _capture_task_stack(awaitable: Coroutine[Any, Any, Any] | Any) -> Stack:
     """Return the chain of coroutines that a task awaits, innermost first."""
-    places: list[StackFrame] = []
-    while isinstance(waiting, CoroutineType) and len(places) < _DEPTH_MAX:
-        frame = waiting.cr_frame
+    frames: list[StackFrame] = []
+    while isinstance(awaitable, CoroutineType) and len(frames) < _DEPTH_MAX:
+        frame = awaitable.cr_frame
         if frame is not None:
-            places.append(_describe_frame(frame.f_code, frame.f_lineno))
-        waiting = waiting.cr_await
-    return tuple(reversed(places)) or (StackFrame(type(waiting).__qualname__),)
+            frames.append(_describe_frame(frame.f_code, frame.f_lineno))
+        awaitable = awaitable.cr_await
+    return tuple(reversed(frames)) or (StackFrame(type(awaitable).__qualname__),)
 
 
 def _describe_frame(code: CodeType, line: int) -> StackFrame:

@@ -45,25 +45,25 @@ class IntervalStats:
 class _BaseCounter:
     """The base class of counters. `value` never decreases."""
 
-    __slots__ = ("_last", "_mark", "_ticked")
+    __slots__ = ("_has_ticked", "_interval_start", "_last")
 
     value: float
 
     def __init__(self) -> None:
-        self._mark = 0.0
+        self._interval_start = 0.0
         self._last = 0.0
-        self._ticked = False
+        self._has_ticked = False
 
     def tick(self) -> None:
         """Close the current interval."""
-        self._last, self._mark, self._ticked = self.value - self._mark, self.value, True
+        self._last, self._interval_start, self._has_ticked = self.value - self._interval_start, self.value, True
 
     @property
     def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
-        gained = self._last if self._ticked else self.value
-        each = 1.0 if gained else 0.0
-        return IntervalStats(round(gained), gained, each, each)
+        increase = self._last if self._has_ticked else self.value
+        unit = 1.0 if increase else 0.0
+        return IntervalStats(round(increase), increase, unit, unit)
 
 
 class Counter(_BaseCounter):
@@ -101,14 +101,14 @@ class _BaseSummary:
     `count` and `total` never decrease; the latest `RING_SIZE` observations are retained.
     """
 
-    __slots__ = ("_before", "_last", "_mark", "_mark_total")
+    __slots__ = ("_before", "_interval_start", "_interval_start_total", "_last")
 
     count: int
     total: float
 
     def __init__(self) -> None:
-        self._mark = self._before = 0
-        self._mark_total = 0.0
+        self._interval_start = self._before = 0
+        self._interval_start_total = 0.0
         self._last: IntervalStats | None = None
 
     def _get_latest_values(self, count: int) -> list[float]:
@@ -117,7 +117,7 @@ class _BaseSummary:
     def tick(self) -> None:
         """Close the current interval."""
         self._last = self._compute_interval()
-        self._before, self._mark, self._mark_total = self._mark, self.count, self.total
+        self._before, self._interval_start, self._interval_start_total = self._interval_start, self.count, self.total
 
     @property
     def interval(self) -> IntervalStats:
@@ -129,16 +129,16 @@ class _BaseSummary:
         values = sorted(self._get_latest_values(self.count - self._before))
         if not values:
             return [math.nan] * len(QUANTILES)
-        return [values[min(len(values) - 1, math.ceil(at * len(values)) - 1)] for at in QUANTILES]
+        return [values[min(len(values) - 1, math.ceil(quantile * len(values)) - 1)] for quantile in QUANTILES]
 
     def _compute_interval(self) -> IntervalStats:
-        count = self.count - self._mark
+        count = self.count - self._interval_start
         if not count:
             return IntervalStats()
         values = self._get_latest_values(count)
         mean = sum(values) / len(values)
-        spread = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
-        return IntervalStats(count, self.total - self._mark_total, min(values), max(values), spread)
+        deviation = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
+        return IntervalStats(count, self.total - self._interval_start_total, min(values), max(values), deviation)
 
 
 class Summary(_BaseSummary):
@@ -177,48 +177,48 @@ class ObservationSource(Protocol):
 class WatchedSummary(_BaseSummary):
     """A summary of another component's observations, each multiplied by `scale`."""
 
-    __slots__ = ("_observed", "_scale")
+    __slots__ = ("_scale", "_source")
 
-    def __init__(self, observed: ObservationSource, scale: float = 1.0) -> None:
+    def __init__(self, source: ObservationSource, scale: float = 1.0) -> None:
         super().__init__()
-        self._observed = observed
+        self._source = source
         self._scale = scale
 
     @property
     def count(self) -> int:  # type: ignore[override]  # read-only
         """Return the number of observations."""
-        return self._observed.count
+        return self._source.count
 
     @property
     def total(self) -> float:  # type: ignore[override]  # read-only
         """Return the scaled sum of the observations."""
-        return self._observed.total * self._scale
+        return self._source.total * self._scale
 
     def _get_latest_values(self, count: int) -> list[float]:
-        return [value * self._scale for value in self._observed.get_latest(count)]
+        return [value * self._scale for value in self._source.get_latest(count)]
 
 
 class BoundedSeries(Generic[K, S]):
-    """One series per key, up to `limit` series. `refused` counts the lookups of keys beyond the limit."""
+    """One series per key, up to `limit` series. `rejected_count` counts the lookups of keys beyond the limit."""
 
-    __slots__ = ("_limit", "_make", "kept", "refused")
+    __slots__ = ("_create_series", "_limit", "by_key", "rejected_count")
 
-    def __init__(self, make: Callable[[], S], limit: int) -> None:
-        self._make, self._limit = make, limit
-        self.kept: dict[K, S] = {}
-        self.refused = 0
+    def __init__(self, create_series: Callable[[], S], limit: int) -> None:
+        self._create_series, self._limit = create_series, limit
+        self.by_key: dict[K, S] = {}
+        self.rejected_count = 0
 
     def get(self, key: K) -> S | None:
         """Return the series for a key, creating it if necessary. Return None if that would exceed the limit."""
-        existing_series = self.kept.get(key)
+        existing_series = self.by_key.get(key)
         if existing_series is None:
-            if len(self.kept) >= self._limit:
-                self.refused += 1
+            if len(self.by_key) >= self._limit:
+                self.rejected_count += 1
                 return None
-            existing_series = self.kept[key] = self._make()
+            existing_series = self.by_key[key] = self._create_series()
         return existing_series
 
-    def remove_where(self, is_gone: Callable[[K], bool]) -> None:
-        """Delete the series whose keys satisfy `is_gone`, which frees capacity for others."""
-        for key in [key for key in self.kept if is_gone(key)]:
-            del self.kept[key]
+    def remove_where(self, predicate: Callable[[K], bool]) -> None:
+        """Delete the series whose keys satisfy `predicate`, which frees capacity for others."""
+        for key in [key for key in self.by_key if predicate(key)]:
+            del self.by_key[key]

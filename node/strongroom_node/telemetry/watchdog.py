@@ -130,9 +130,12 @@ def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[
     """Return log fields for what a loop's thread is doing. They hold no value, and no name from a request's path."""
     task = asyncio.current_task(loop)
     frames = list(_walk_stack(thread_id))
-    shown = [frame for frame in frames if not frame.f_code.co_filename.startswith("<frozen importlib")][:_FRAMES_MAX]
+    relevant_frames = [frame for frame in frames if not frame.f_code.co_filename.startswith("<frozen importlib")][
+        :_FRAMES_MAX
+    ]
     stack = " < ".join(
-        f"{PurePath(each.f_code.co_filename).name}:{each.f_lineno} {each.f_code.co_name}" for each in shown
+        f"{PurePath(relevant_frame.f_code.co_filename).name}:{relevant_frame.f_lineno} {relevant_frame.f_code.co_name}"
+        for relevant_frame in relevant_frames
     )
     request = _find_request(frames)
     if request is None:

@@ -49,8 +49,8 @@ class CensusStore:
     def find(self, time: float) -> Census | None:
         """Return the latest census at or before a time, or else the oldest one."""
         times = self.list_times()
-        chosen = max((taken_at for taken_at in times if taken_at <= time), default=min(times, default=0))
-        record = self._view.get(_build_key(chosen))
+        census_time = max((taken_at for taken_at in times if taken_at <= time), default=min(times, default=0))
+        record = self._view.get(_build_key(census_time))
         return None if record is None else msgspec.msgpack.decode(record, type=Census)
 
     async def store(self, time: int, sizes: Counter[Group]) -> None:

@@ -50,7 +50,7 @@ _EXACT: Final = PathKind.EXACT
 class Coverage(NamedTuple):
     """Since when all nodes count (Unix seconds; 0 if they do not yet), and how many nodes failed to flush just now."""
 
-    began: int
+    started_at: int
     missing_nodes: int
 
 

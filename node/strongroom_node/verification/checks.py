@@ -62,7 +62,7 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
     size = max(options.archive_bytes, 1)
     try:
         with open_scratch_store(options.scratch, options.spare_bytes) as store:
-            contents = store.load(archive, lambda done: options.on_progress("Reading", done / size))
+            contents = store.load(archive, lambda read_bytes: options.on_progress("Reading", read_bytes / size))
             verdict.index = contents.index
             unseal_snapshot(store.barrier, contents, options.unwrap)
             check_store(store, verdict, options.on_progress, options.boot)

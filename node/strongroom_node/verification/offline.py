@@ -96,12 +96,12 @@ def collect_shares(read_share: ShareReader, threshold: int) -> bytes:
         raise VerificationFailed(FailureReason.CORRUPT, "the snapshot has no valid seal configuration")
     shares: list[bytes] = []
     for number in range(1, threshold + 1):
-        typed = read_share(number, threshold)
-        if not typed:
+        share_text = read_share(number, threshold)
+        if not share_text:
             message = f"the snapshot needs {threshold} of its unseal keys, and {len(shares)} were provided"
             raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
         try:
-            share = decode_share(typed)
+            share = decode_share(share_text)
         except ShareInvalid:
             share = b""
         if len(share) != (KEY_BYTES if threshold == 1 else SHARE_BYTES_MAX):

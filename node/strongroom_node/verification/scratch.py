@@ -37,7 +37,7 @@ class _ReadOnlyLog:
 
 
 class ScratchStore:
-    """A snapshot's records, behind a barrier that starts sealed. `spare_bytes` must stay free in `folder`."""
+    """A snapshot's records, behind a barrier that starts sealed. `spare_bytes` must stay free in `directory`."""
 
     def __init__(self, directory: Path, spare_bytes: int) -> None:
         self._directory = directory

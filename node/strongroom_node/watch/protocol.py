@@ -52,13 +52,13 @@ def validate_indexes(paths: Mapping[str, Any], leases: Mapping[str, Any]) -> Ind
 def compare_indexes(previous: Indexes, current: Mapping[str, int | str]) -> Result | None:
     """Return the result, or None if nothing changed. `current` maps each name to its index or to an error message."""
     changed = {name: index for name, index in current.items() if isinstance(index, int) and index != previous[name]}
-    refused = {name: reason for name, reason in current.items() if isinstance(reason, str)}
-    return {"changed": changed, "refused": refused} if changed or refused else None
+    rejected = {name: reason for name, reason in current.items() if isinstance(reason, str)}
+    return {"changed": changed, "refused": rejected} if changed or rejected else None
 
 
-def build_empty_result(ended: str = "") -> Result:
+def build_empty_result(end_reason: str = "") -> Result:
     """Return the response of a watch that saw no change, with the reason if it ended early."""
-    return {"changed": {}, "refused": {}, **({"ended": ended} if ended else {})}
+    return {"changed": {}, "refused": {}, **({"ended": end_reason} if end_reason else {})}
 
 
 def find_end_reason(before: NodeState, now: NodeState) -> str:

@@ -24,23 +24,23 @@ class AuditForwarder:
 
     def __init__(self, send: Callable[[bytes], Awaitable[None]]) -> None:
         self._send = send
-        self._waiting: list[tuple[str, bytes]] = []
+        self._queued: list[tuple[str, bytes]] = []
         self._future: WriteFuture | None = None
-        self._sending: asyncio.Task[None] | None = None
+        self._send_task: asyncio.Task[None] | None = None
 
     def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- never, in a worker
         """Queue records for the core process; see `RecordWriter`."""
-        self._waiting.extend(records)
+        self._queued.extend(records)
         if self._future is None:
             self._future = WriteFuture()
-        if self._sending is None:
-            self._sending = asyncio.get_running_loop().create_task(self._run())
+        if self._send_task is None:
+            self._send_task = asyncio.get_running_loop().create_task(self._run())
         return self._future
 
     async def _run(self) -> None:
         while self._future is not None:
             future, self._future = self._future, None
-            records, self._waiting = self._waiting, []
+            records, self._queued = self._queued, []
             try:
                 for part in _split_into_messages(records):
                     await self._send(msgpack.encode(part))
@@ -48,15 +48,15 @@ class AuditForwarder:
                 future.fail(RecordLost(str(error)))
             else:
                 future.resolve(0)
-        self._sending = None
+        self._send_task = None
 
 
 def _split_into_messages(records: AuditBatch) -> Iterator[AuditBatch]:
     """Split records into messages, in order. A record larger than `MESSAGE_BYTES` gets its own message."""
-    begin = size = 0
-    for at, (_, record) in enumerate(records):
+    start = size = 0
+    for position, (_, record) in enumerate(records):
         if size and size + len(record) > MESSAGE_BYTES:
-            yield records[begin:at]
-            begin, size = at, 0
+            yield records[start:position]
+            start, size = position, 0
         size += len(record)
-    yield records[begin:]
+    yield records[start:]

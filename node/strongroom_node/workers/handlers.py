@@ -88,9 +88,11 @@ class WorkerHandlers:
 
     def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""
-        logged = msgpack.decode(message[len(LOG_MESSAGE) :], type=WorkerLogMessage)
-        if LEVELS[logged.level] >= self._log.get_threshold(logged.name):
-            self._log.write(logged.level, logged.name, logged.event, {**logged.fields, "worker": process.pid})
+        log_message = msgpack.decode(message[len(LOG_MESSAGE) :], type=WorkerLogMessage)
+        if LEVELS[log_message.level] >= self._log.get_threshold(log_message.name):
+            self._log.write(
+                log_message.level, log_message.name, log_message.event, {**log_message.fields, "worker": process.pid}
+            )
 
     # --- handlers by message kind
 

@@ -53,8 +53,8 @@ from strongroom_storage.errors import NotActive, StorageError
 _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
 """The URLs whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
 
-_TENANT_STREAMING_ENDINGS: Final = tuple(f"/sys/{path.pattern}" for path in TENANT_PATHS if path.streams)
-"""The endings of such URLs if they start with a namespace."""
+_TENANT_STREAMING_SUFFIXES: Final = tuple(f"/sys/{path.pattern}" for path in TENANT_PATHS if path.streams)
+"""The suffixes of such URLs if they start with a namespace."""
 
 AUDIT_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
@@ -121,7 +121,11 @@ class WorkerPipeline(NamedTuple):
 
 
 def build_pipeline(
-    mirror: MirrorStore, config: CoreConfig, sender: LocalProcessSender, tally: WorkerMetrics, buckets: RateLimitBuckets
+    mirror: MirrorStore,
+    config: CoreConfig,
+    sender: LocalProcessSender,
+    metrics: WorkerMetrics,
+    buckets: RateLimitBuckets,
 ) -> WorkerPipeline:
     """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
@@ -132,7 +136,9 @@ def build_pipeline(
 
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
-    namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
+    namespaces = NamespaceTree(
+        NodeServices(mirror.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
+    )
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState(mirror.barrier)))
     site = SiteGate(SiteStore(mirror.barrier))
     create_gateway = partial(WorkerGateway, mirror.log, namespaces=namespaces, forward=partial(sender.forward, "", ""))
@@ -164,18 +170,18 @@ class WorkerResponder(Responder):
     """A worker's responder. The core process handles requests for the node's own status."""
 
     def __init__(
-        self, inner: WorkerPipeline, settings: ListenerSettings, number: int, give_back: DispatchConnection
+        self, pipeline: WorkerPipeline, settings: ListenerSettings, number: int, return_connection: DispatchConnection
     ) -> None:
         """Initialize the responder for the node's listener with index `number`.
 
-        `give_back` hands a connection to the core process.
+        `return_connection` hands a connection to the core process.
         """
-        super().__init__(inner.dispatcher.handle, inner.components, settings)
-        self._gateway = cast("Gateway", inner.dispatcher.gateway)  # a worker always has one
-        self._poll_changes = inner.poll_changes
-        self._namespaces = inner.namespaces.store
+        super().__init__(pipeline.dispatcher.handle, pipeline.components, settings)
+        self._gateway = cast("Gateway", pipeline.dispatcher.gateway)  # a worker always has one
+        self._poll_changes = pipeline.poll_changes
+        self._namespaces = pipeline.namespaces.store
         self._number = number
-        self._give_back = give_back
+        self._return_connection = return_connection
 
     def start_response(
         self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: IncomingUpload | None = None
@@ -183,7 +189,7 @@ class WorkerResponder(Responder):
         """Start handling a request. Relay the connection to the core process for a path that declares `streams`."""
         path = head.target.partition("?")[0]
         if path in _STREAMING_TARGETS or (
-            path.endswith(_TENANT_STREAMING_ENDINGS) and self._is_tenant_stream(head, path)
+            path.endswith(_TENANT_STREAMING_SUFFIXES) and self._is_tenant_stream(head, path)
         ):
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
@@ -194,24 +200,24 @@ class WorkerResponder(Responder):
         return super().start_response(head, body, connection, upload)
 
     def _is_tenant_stream(self, head: RequestHead, path: str) -> bool:
-        """Return whether the segments before `sys/` are namespaces, rather than a mount and a folder."""
+        """Return whether the segments before `sys/` are namespaces, rather than a mount and a path in it."""
         self._poll_changes()
-        named = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
-        header = f"{self.settings.chroot_namespace}/{named}".strip("/")
+        requested_namespace = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
+        header = f"{self.settings.chroot_namespace}/{requested_namespace}".strip("/")
         try:
             _, relative = self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))
         except (NotFound, StorageError):  # the pipeline reports it
             return False
-        return f"/{relative}" in _TENANT_STREAMING_ENDINGS
+        return f"/{relative}" in _TENANT_STREAMING_SUFFIXES
 
-    async def _pass_through(self, connection: HTTPConnection, arrived: bytes) -> EncodedResponse:
-        ours, theirs = create_socket_pair(socket.SOCK_STREAM)
-        with theirs:
-            is_taken = self._give_back(theirs, connection.peer)
-        if is_taken:
-            await relay_connection(connection, arrived, ours)
+    async def _pass_through(self, connection: HTTPConnection, received: bytes) -> EncodedResponse:
+        own_socket, core_socket = create_socket_pair(socket.SOCK_STREAM)
+        with core_socket:
+            is_returned = self._return_connection(core_socket, connection.peer)
+        if is_returned:
+            await relay_connection(connection, received, own_socket)
         else:
-            ours.close()
+            own_socket.close()
             connection.transport.abort()
         return EncodedResponse(200)  # never sent: the connection was handed over
 
@@ -223,7 +229,7 @@ class WorkerResponder(Responder):
         query: str,
         remote: tuple[str, int] = ("", 0),  # noqa: ARG002  -- relevant only while the node is sealed
         *,
-        is_here: bool = True,  # noqa: ARG002  -- as above
+        is_local: bool = True,  # noqa: ARG002  -- as above
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Forward a request for a node-local endpoint to the core process."""
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}

@@ -23,23 +23,23 @@ START_DELAY_SECONDS: Final = 0.25
 RESTART_BACKOFF: Final = Backoff(1.0, 60.0)
 """Delay before replacing a worker. It grows while workers exit before they serve: each start costs 0.5 s of CPU."""
 
-SILENT_REPORTS_MAX: Final = 30
+MISSED_REPORTS_MAX: Final = 30
 """A worker that misses this many reports is considered hung, and is killed because its clients are blocked."""
 
 _log = structlog.get_logger("server.workers")
 
 
 class WorkerPool:
-    """The worker pool. `run` is active while the node is unsealed, and `deal` assigns each new connection."""
+    """The worker pool. `run` is active while the node is unsealed, and `assign_connection` distributes clients."""
 
-    own_turns = 1
+    core_share = 1
     """Connections that the core process serves itself in each round-robin cycle. Tests set this to 0."""
 
     def __init__(
         self, core: "Core", backend: LMDBBackend, handlers: WorkerHandlers, shared_memory: NodeSharedMemory, count: int
     ) -> None:
-        """Initialize the pool. No worker starts until `may_begin` is set."""
-        self.may_begin = asyncio.Event()
+        """Initialize the pool. No worker starts until `may_start` is set."""
+        self.may_start = asyncio.Event()
         self._core = core
         self._backend = backend
         self._handlers = handlers
@@ -52,19 +52,19 @@ class WorkerPool:
 
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""
-        await self.may_begin.wait()
+        await self.may_start.wait()
         await asyncio.sleep(START_DELAY_SECONDS)
         self._publish_sole_writer_era()
         try:
             await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
         finally:
-            self._shared_memory.standing = -1
+            self._shared_memory.standalone_era = -1
             processes, self._processes = self._processes, []
             await asyncio.gather(*(process.seal() for process in processes))
 
     async def drain(self, seconds: float, idle_seconds: float) -> None:
         """Tell all workers to finish their requests and exit; see `Listener.drain`."""
-        self.may_begin.clear()
+        self.may_start.clear()
         for process in self._processes:
             process.request_shutdown(seconds, idle_seconds)
         if self._tasks:
@@ -90,40 +90,40 @@ class WorkerPool:
         """
         ready = [process for process in self._processes if process.is_ready]
         self._connection_count += 1
-        turn = self._connection_count % (len(ready) + self.own_turns) if ready else 0
-        if turn >= len(ready) or not ready[turn].send_connection(encode_connection(listener, peer), client):
+        slot = self._connection_count % (len(ready) + self.core_share) if ready else 0
+        if slot >= len(ready) or not ready[slot].send_connection(encode_connection(listener, peer), client):
             return False
         client.close()
         return True
 
     async def _supervise_slot(self) -> None:
         """Run one worker, and replace it with backoff whenever it exits."""
-        pause = RESTART_BACKOFF.initial_seconds
-        while self.may_begin.is_set():
+        delay = RESTART_BACKOFF.initial_seconds
+        while self.may_start.is_set():
             try:
                 process = WorkerProcess(self._shared_memory.descriptor, self._handlers, self._core.store.log)
             except OSError as error:
                 _log.error("worker not started", reason=error.strerror)
             else:
                 await self._monitor_worker(process)
-                pause = RESTART_BACKOFF.initial_seconds if process.has_served else RESTART_BACKOFF.increase_delay(pause)
-            if self.may_begin.is_set():
-                await asyncio.sleep(pause)
+                delay = RESTART_BACKOFF.initial_seconds if process.has_served else RESTART_BACKOFF.increase_delay(delay)
+            if self.may_start.is_set():
+                await asyncio.sleep(delay)
 
     async def _monitor_worker(self, process: WorkerProcess) -> None:
         """Monitor a worker until it exits, and kill it if it stops reporting."""
         self._processes.append(process)
-        serving = asyncio.get_running_loop().create_task(self._serve_worker(process))
-        self._tasks.add(serving)
-        serving.add_done_callback(self._tasks.discard)
-        while not serving.done():
-            await asyncio.wait([serving], timeout=REPORT_INTERVAL_SECONDS)
+        serve_task = asyncio.get_running_loop().create_task(self._serve_worker(process))
+        self._tasks.add(serve_task)
+        serve_task.add_done_callback(self._tasks.discard)
+        while not serve_task.done():
+            await asyncio.wait([serve_task], timeout=REPORT_INTERVAL_SECONDS)
             process.missed_reports += process.is_ready
-            if process.missed_reports > SILENT_REPORTS_MAX:
+            if process.missed_reports > MISSED_REPORTS_MAX:
                 _log.error("worker is unresponsive; killing it", pid=process.pid)
                 process.kill()
         self._processes.remove(process)
-        if self.may_begin.is_set():
+        if self.may_start.is_set():
             _log.warning("worker exited; starting a replacement", pid=process.pid)
 
     async def _serve_worker(self, process: WorkerProcess) -> None:
@@ -134,5 +134,5 @@ class WorkerPool:
     def _publish_sole_writer_era(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
-        is_certain = core.cluster.is_alone and not core.components.barrier.is_sealed
-        self._shared_memory.standing = core.store.log.era if is_certain else -1
+        is_sole_writer = core.cluster.is_alone and not core.components.barrier.is_sealed
+        self._shared_memory.standalone_era = core.store.log.era if is_sole_writer else -1

@@ -42,12 +42,12 @@ class WorkerProcess:
         self.in_flight: dict[str, Any] = {}
         self._handlers = handlers
         self._log = log
-        self._ended = asyncio.Event()
+        self._exited = asyncio.Event()
         self._has_sealed = asyncio.Event()
         self._receiver = ForwardReceiver(partial(handlers.handle_message, self), LOCAL_PEER.__eq__, RejectionLog())
-        ours, theirs = create_socket_pair(socket.SOCK_SEQPACKET)
+        own_socket, worker_socket = create_socket_pair(socket.SOCK_SEQPACKET)
         self._requests, requests = create_socket_pair(socket.SOCK_STREAM)
-        inherited = (theirs.fileno(), requests.fileno(), memory_descriptor)
+        inherited = (worker_socket.fileno(), requests.fileno(), memory_descriptor)
         try:
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, numbers and a constant
                 (sys.executable, "-P", "-m", "strongroom_node.workers", *map(str, inherited), PRODUCT_VERSION),
@@ -55,13 +55,13 @@ class WorkerProcess:
                 pass_fds=inherited,
             )
         except OSError:
-            ours.close()
+            own_socket.close()
             self._requests.close()
             raise
         finally:
-            theirs.close()
+            worker_socket.close()
             requests.close()
-        self._channel = Channel(ours, self._handle_message, self._handle_disconnect)
+        self._channel = Channel(own_socket, self._handle_message, self._handle_disconnect)
 
     @property
     def pid(self) -> int:
@@ -72,7 +72,7 @@ class WorkerProcess:
         """Serve the worker's requests until it exits."""
         loop = asyncio.get_running_loop()
         await loop.create_unix_connection(self._receiver.create_link, sock=self._requests)
-        await self._ended.wait()
+        await self._exited.wait()
         await loop.run_in_executor(None, self._process.wait)
         await self._receiver.close()
 
@@ -113,11 +113,11 @@ class WorkerProcess:
         self.is_ready = False
         self.kill()
         self._has_sealed.set()
-        self._ended.set()
+        self._exited.set()
 
-    def _handle_message(self, message: bytes, passed: socket.socket | None) -> None:
-        if passed is not None:
-            self._handlers.accept_returned_connection(message, passed)
+    def _handle_message(self, message: bytes, attached_socket: socket.socket | None) -> None:
+        if attached_socket is not None:
+            self._handlers.accept_returned_connection(message, attached_socket)
         elif message == READ_INDEX_REQUEST:
             self._receiver.start_task(self._confirm_read_index())
         elif message == READY:

@@ -16,14 +16,14 @@ class WorkerReadIndex:
     def __init__(self, send: Callable[[], bool]) -> None:
         self._send = send
         self._in_flight: list[asyncio.Future[int]] = []
-        self._waiting: list[asyncio.Future[int]] = []
+        self._queued: list[asyncio.Future[int]] = []
         self._is_scheduled = False
 
     async def request_read_index(self) -> int:
         """Wait for a read index and return the store's era. Raises ProposalRejected if it cannot be confirmed."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[int] = loop.create_future()
-        self._waiting.append(future)
+        self._queued.append(future)
         if not self._in_flight and not self._is_scheduled:
             self._is_scheduled = True
             loop.call_soon(self._send_next_request)
@@ -32,7 +32,7 @@ class WorkerReadIndex:
     def on_response(self, era: int) -> None:
         """Complete the request in flight with the store's era, or fail it if `era` is -1."""
         completed, self._in_flight = self._in_flight, []
-        if self._waiting:
+        if self._queued:
             self._send_next_request()
         for future in completed:
             if future.done():
@@ -44,6 +44,6 @@ class WorkerReadIndex:
 
     def _send_next_request(self) -> None:
         self._is_scheduled = False
-        self._in_flight, self._waiting = self._waiting, []
+        self._in_flight, self._queued = self._queued, []
         if not self._send():
             self.on_response(-1)

@@ -63,19 +63,19 @@ _log = structlog.get_logger("server.workers")
 class WorkerService:
     """The main object of a worker process."""
 
-    def __init__(self, own: socket.socket, requests: socket.socket, shared_memory: NodeSharedMemory) -> None:
-        """Initialize the worker. `own` is the channel's socket, and `requests` is the socket for forwarding."""
+    def __init__(self, channel_socket: socket.socket, requests: socket.socket, shared_memory: NodeSharedMemory) -> None:
+        """Initialize the worker. `requests` is the socket for forwarding."""
         self._sender = LocalProcessSender(requests)
-        self._channel = Channel(own, self._handle_message, self._exit_as_orphan)
+        self._channel = Channel(channel_socket, self._handle_message, self._exit_as_orphan)
         self._read_index = WorkerReadIndex(partial(self._channel.send, READ_INDEX_REQUEST))
         self._log = ForwardedLog(self._channel.send)
-        self._tally = WorkerMetrics()
+        self._metrics = WorkerMetrics()
         self._shared_memory = shared_memory
         self._mirror: MirrorStore | None = None
-        self._inner: WorkerPipeline | None = None
+        self._pipeline: WorkerPipeline | None = None
         self._listeners: list[Listener] = []
         self._background = LoopSupervisor()
-        self._leaves: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
+        self._exit_request: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
 
     async def run(self) -> None:
         """Serve until told to exit. Any earlier failure is logged and stops the worker."""
@@ -88,47 +88,47 @@ class WorkerService:
             _log.exception("worker failed")
 
     async def _open(self) -> bool:
-        """Fetch the orders and open the store. Return False if the node has been sealed again.
+        """Fetch the startup settings and open the store. Return False if the node has been sealed again.
 
         Afterward, only the barrier holds keys.
         """
         response = await self._sender.forward("", "", STARTUP, b"", REQUEST_TIMEOUT_SECONDS)
         if response.header:
             return False
-        orders = msgpack.decode(response.payload, type=StartupSettings)
-        if orders.locks_memory:
-            self._lock_memory(Path(orders.store))
+        startup = msgpack.decode(response.payload, type=StartupSettings)
+        if startup.locks_memory:
+            self._lock_memory(Path(startup.store))
         mirror = MirrorStore(
-            Path(orders.store), self._read_index.request_read_index, lambda: self._shared_memory.standing
+            Path(startup.store), self._read_index.request_read_index, lambda: self._shared_memory.standalone_era
         )
         mirror.log.on_applied.append(partial(self._refresh_keys, mirror.barrier.keys.refresh))
         mirror.log.on_replaced.append(partial(self._refresh_keys, mirror.barrier.on_store_replaced))
         await mirror.start()
-        mirror.barrier.unseal(orders.root_key)
+        mirror.barrier.unseal(startup.root_key)
         self._mirror = mirror
-        self._inner = inner = build_pipeline(
-            mirror, orders.core, self._sender, self._tally, self._shared_memory.buckets
+        self._pipeline = pipeline = build_pipeline(
+            mirror, startup.core, self._sender, self._metrics, self._shared_memory.buckets
         )
-        for number, encoded in enumerate(orders.settings.listeners):
+        for number, encoded in enumerate(startup.settings.listeners):
             responder = WorkerResponder(
-                inner, deserialize_listener(encoded), number, partial(self._return_connection, number)
+                pipeline, deserialize_listener(encoded), number, partial(self._return_connection, number)
             )
             listener = Listener(responder)
             listener.start_without_socket()
             self._listeners.append(listener)
-        self._log.verbosity = orders.settings.verbosity
+        self._log.verbosity = startup.settings.verbosity
         return True
 
     async def _serve(self) -> None:
-        self._background.start("watchdog", StallWatchdog(self._tally.record_stall).run)
+        self._background.start("watchdog", StallWatchdog(self._metrics.record_stall).run)
         self._background.start("look", self._poll_store)
         self._background.start("report", self._report_periodically)
         tuning.tune_interpreter()
         self._channel.send(READY)
-        seconds, idle_seconds = await self._leaves
+        seconds, idle_seconds = await self._exit_request
         await asyncio.gather(*(listener.drain(seconds, idle_seconds) for listener in self._listeners))
-        if self._inner is not None:
-            await self._inner.namespaces.close()
+        if self._pipeline is not None:
+            await self._pipeline.namespaces.close()
         await self._send_report()
 
     def _lock_memory(self, store: Path) -> None:
@@ -158,10 +158,10 @@ class WorkerService:
         except (ClusterError, StorageError) as error:
             _log.debug("worker cannot fetch the root key", error=type(error).__name__)
 
-    def _refresh_keys(self, take_up: Callable[[], None]) -> None:
+    def _refresh_keys(self, load_keys: Callable[[], None]) -> None:
         """Load rotated or replaced keys. A storage error seals the worker, which can no longer serve."""
         try:
-            take_up()
+            load_keys()
         except RootKeyInvalid:
             return
         except StorageError as error:
@@ -174,9 +174,9 @@ class WorkerService:
             await self._send_report()
 
     async def _send_report(self) -> None:
-        in_flight = {} if self._inner is None else self._inner.dispatcher.list_in_flight()
-        report = self._tally.report(in_flight)
-        report.usage = [] if self._inner is None else self._inner.components.usage.process.export()
+        in_flight = {} if self._pipeline is None else self._pipeline.dispatcher.list_in_flight()
+        report = self._metrics.report(in_flight)
+        report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process.export()
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:
@@ -216,8 +216,8 @@ class WorkerService:
         self._request_exit(SEALED_DRAIN_SECONDS, 0.0)
 
     def _request_exit(self, seconds: float, idle_seconds: float) -> None:
-        if not self._leaves.done():
-            self._leaves.set_result((seconds, idle_seconds))
+        if not self._exit_request.done():
+            self._exit_request.set_result((seconds, idle_seconds))
 
     def _return_connection(self, listener: int, client: socket.socket, peer: Peer) -> bool:
         return self._channel.send(encode_connection(listener, peer), client)

@@ -8,13 +8,13 @@ from strongroom_node.quotas.bucket import TABLE_BYTES, RateLimitBuckets
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.memory_file import create_memory_file
 
-_STANDING_AT: Final = 0
+_STANDALONE_ERA_OFFSET: Final = 0
 _KEY: Final = slice(64, 96)
 _TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
 class NodeSharedMemory:
-    """Shared memory: `standing`, written by the core process, and the rate limit buckets, written by all."""
+    """Shared memory: `standalone_era`, written by the core process, and the rate limit buckets, written by all."""
 
     def __init__(self, descriptor: int) -> None:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
@@ -28,18 +28,18 @@ class NodeSharedMemory:
         descriptor = create_memory_file()
         os.truncate(descriptor, _TABLE.stop)
         memory = cls(descriptor)
-        memory.standing = -1
+        memory.standalone_era = -1
         memory._memory[_KEY] = random_bytes(_KEY.stop - _KEY.start)
         return memory
 
     @property
-    def standing(self) -> int:
+    def standalone_era(self) -> int:
         """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`."""
-        return self._numbers[_STANDING_AT]
+        return self._numbers[_STANDALONE_ERA_OFFSET]
 
-    @standing.setter
-    def standing(self, era: int) -> None:
-        self._numbers[_STANDING_AT] = era
+    @standalone_era.setter
+    def standalone_era(self, era: int) -> None:
+        self._numbers[_STANDALONE_ERA_OFFSET] = era
 
     @property
     def buckets(self) -> RateLimitBuckets:

@@ -23,7 +23,7 @@ def seal_frame(key: AEAD, term: int, path: bytes, plaintext: bytes) -> bytes:
 
 
 def read_frame_term(record: bytes, offset: int = 0) -> int:
-    """Return the key term of the frame at offset `offset`. Raises FrameInvalid."""
+    """Return the key term of the frame at `offset`. Raises FrameInvalid."""
     if len(record) < offset + OVERHEAD_BYTES:
         raise FrameInvalid("a frame is truncated")
     term, version = HEADER.unpack_from(record, offset)
@@ -33,7 +33,7 @@ def read_frame_term(record: bytes, offset: int = 0) -> int:
 
 
 def open_frame(key: AEAD, path: bytes, record: bytes, offset: int = 0) -> bytes:
-    """Decrypt the frame at offset `offset`. Raises FrameInvalid if the frame was modified or the path differs.
+    """Decrypt the frame at `offset`. Raises FrameInvalid if the frame was modified or the path differs.
 
     The header is not associated data: a modified term selects another key, and a modified version is rejected.
     """

@@ -39,7 +39,7 @@ class AEAD:
         return nonce + self._encrypt(nonce, plaintext, associated_data)
 
     def open(self, sealed: bytes, associated_data: bytes, offset: int = 0) -> bytes:
-        """Decrypt the output of `seal`, starting at offset `offset`. Raises FrameInvalid."""
+        """Decrypt the output of `seal`, starting at `offset`. Raises FrameInvalid."""
         body = offset + NONCE_BYTES
         if len(sealed) < body + TAG_BYTES:
             raise FrameInvalid("an encrypted record is truncated")

@@ -78,7 +78,7 @@ async def test_rekey_rotates_the_ca_regardless_of_its_age(store) -> None:
         await ca_store.maintain([ca_store.add_trust_report(NODE)])
     assert stolen not in ca_store.all
     assert len(ca_store.all) == 1
-    assert ca_store.all[0].signs
+    assert ca_store.all[0].is_signing
 
 
 @pytest.mark.integration
@@ -95,7 +95,7 @@ async def test_node_has_the_current_cas_after_a_power_cut(tmp_path) -> None:
     ca_store = ClusterCAStore(store.barrier, lambda: 1_700_000_000.0)
     await ca_store.maintain([NODE])
     await ca_store.replace()
-    while len(ca_store.all) > 1 or not ca_store.all[0].signs:
+    while len(ca_store.all) > 1 or not ca_store.all[0].is_signing:
         await ca_store.maintain([ca_store.add_trust_report(NODE)])
     current_cas = ca_store.all
     await store.close()
@@ -109,12 +109,12 @@ async def test_node_has_the_current_cas_after_a_power_cut(tmp_path) -> None:
 
 def test_records_of_the_first_release_are_read() -> None:
     stored = msgpack.encode([{"certificate": b"c", "key": b"k", "made": 1.0}])
-    assert msgpack.decode(stored, type=tuple[StoredCA, ...])[0].signs is False
+    assert msgpack.decode(stored, type=tuple[StoredCA, ...])[0].is_signing is False
 
 
 def test_rotation_waits_a_day_for_members_that_report_no_trust() -> None:
     """Members of the first release trust a new CA soon, but never report it."""
-    old, new = StoredCA(b"a", b"", 0.0, signs=True), StoredCA(b"b", b"", 0.0)
+    old, new = StoredCA(b"a", b"", 0.0, is_signing=True), StoredCA(b"b", b"", 0.0)
     assert advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS - 1) == (old, new)
     signing = advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS)
     assert find_signing_ca(signing).name == new.name
@@ -140,7 +140,7 @@ def test_ca_rotation_never_disconnects_a_member(steps: list[str]) -> None:
                 cas = append_ca(cas, StoredCA(str(number).encode(), b"", now), now)
             case "review":
                 records = [
-                    NodeRecord(trusts=item[-1].name, shows=find_signing_ca(item).name)
+                    NodeRecord(trusted_ca=item[-1].name, issuing_ca=find_signing_ca(item).name)
                     for item in cas_by_member.values()
                 ]
                 cas = advance_rotation(cas, records, now)
@@ -151,7 +151,9 @@ def test_ca_rotation_never_disconnects_a_member(steps: list[str]) -> None:
             case "look":
                 cas_by_member = {"a": cas, "b": cas_by_member["b"] if is_down else cas}
         for one, other in (("a", "b"), ("b", "a")):
-            assert find_signing_ca(cas_by_member[one]) in [replace(item, signs=True) for item in cas_by_member[other]]
+            assert find_signing_ca(cas_by_member[one]) in [
+                replace(item, is_signing=True) for item in cas_by_member[other]
+            ]
         assert len(cas) <= 4
     assert len(cas) == 1
 

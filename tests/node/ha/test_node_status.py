@@ -62,3 +62,11 @@ def test_lag_in_seconds_starts_at_the_first_missing_entry():
     status = node.tracker.describe("b", replicated_index=35)
     assert (status["lag_entries"], status["lag_seconds"]) == (25, 4.0)
     assert node.tracker.describe("a")["lag_entries"] == 0
+
+
+def test_echo_uses_the_field_names_that_earlier_releases_read():
+    record = NodeRecord(trusted_ca="new", issuing_ca="old")
+    echo = encode_echo(record, NodeStatus())
+    fields = msgspec.msgpack.decode(echo)
+    assert (fields["trusts"], fields["shows"]) == ("new", "old")
+    assert decode_echo(echo) == record

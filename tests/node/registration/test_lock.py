@@ -94,7 +94,7 @@ async def test_invalidated_session_is_replaced(consul):
 def test_lock_is_released_after_losing_leadership_or_a_timeout():
     for has_led, is_leading, is_timed_out in product((False, True), repeat=3):
         should_release = should_release_lock(
-            lock.LEADERSHIP_TIMEOUT_SECONDS + (0.1 if is_timed_out else -0.1), has_led=has_led, is_leading=is_leading
+            lock.LEADERSHIP_TIMEOUT_SECONDS + (0.1 if is_timed_out else -0.1), was_leader=has_led, is_leading=is_leading
         )
         assert should_release == (not is_leading and (has_led or is_timed_out))
 

@@ -53,7 +53,7 @@ async def test_custom_storage_needs_only_a_module_and_a_registry_line(tmp_path, 
 
     def open_custom(context):
         opened_tables.append(context.config.storage.settings["table"])
-        return OpenedStorage(open_store(context.folder, on_failure=context.on_failure), StandaloneBackend)
+        return OpenedStorage(open_store(context.directory, on_failure=context.on_failure), StandaloneBackend)
 
     monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType("A test's own.", open_custom)))
     monkeypatch.setitem(registry.BUILTIN, "own", "own_storage")

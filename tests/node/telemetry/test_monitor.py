@@ -34,7 +34,7 @@ async def test_stream_delivers_lines_from_any_thread_until_it_is_closed(log):
 
 
 async def test_idle_stream_yields_empty_chunks(log, monkeypatch):
-    monkeypatch.setattr(monitor, "SILENCE_SECONDS", 0.0)
+    monkeypatch.setattr(monitor, "IDLE_SECONDS", 0.0)
     stream = LogStream(log, "info", format_standard_line, lambda: None)
     chunks = aiter(stream)
     assert [await anext(chunks), await anext(chunks)] == [b"", b""]

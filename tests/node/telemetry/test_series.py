@@ -91,9 +91,9 @@ def test_number_of_series_is_bounded():
     series = BoundedSeries(Counter, 10)
     for number in range(1000):
         series.get(number)
-    assert len(series.kept) == 10
-    assert series.refused == 990
-    assert series.get(3) is series.kept[3]
+    assert len(series.by_key) == 10
+    assert series.rejected_count == 990
+    assert series.get(3) is series.by_key[3]
 
 
 def test_an_observation_is_cheap():

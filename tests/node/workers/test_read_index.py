@@ -50,16 +50,16 @@ async def test_failed_send_rejects_its_waiters_and_later_reads_succeed() -> None
 
 
 @pytest.mark.parametrize(
-    ("is_alone", "is_sealed", "standing"), [(True, False, 4), (False, False, -1), (True, True, -1)]
+    ("is_alone", "is_sealed", "standalone_era"), [(True, False, 4), (False, False, -1), (True, True, -1)]
 )
-def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(is_alone, is_sealed, standing) -> None:
+def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(is_alone, is_sealed, standalone_era) -> None:
     listeners = []
     core = SimpleNamespace(
         cluster=SimpleNamespace(is_alone=is_alone, add_change_listener=listeners.append),
         components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=is_sealed)),
         store=SimpleNamespace(log=SimpleNamespace(era=4)),
     )
-    shared_memory = SimpleNamespace(standing=3)
+    shared_memory = SimpleNamespace(standalone_era=3)
     WorkerPool(core, None, None, shared_memory, 1)
     listeners[0]()
-    assert shared_memory.standing == standing
+    assert shared_memory.standalone_era == standalone_era

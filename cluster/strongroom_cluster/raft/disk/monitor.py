@@ -48,7 +48,7 @@ class DiskMonitor:
             progress.end_snapshot()
         elif was_full:
             progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
-        if disk_status is DiskStatus.OK:
+        if disk_status is DiskStatus.PLENTY:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
         self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())
         self._configuration.update_disk_outlook()

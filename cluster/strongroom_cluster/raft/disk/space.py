@@ -44,7 +44,7 @@ class DiskConsumer(StrEnum):
 class DiskStatus(IntEnum):
     """A node's disk status. The values are sent in responses to the leader."""
 
-    OK = 0
+    PLENTY = 0
     LOW = 1  # still accepts in-flight entries
     NONE = 2  # accepts no entries
 
@@ -78,7 +78,7 @@ class DiskSpace:
         """Return the disk status."""
         if self._retry_at:
             return DiskStatus.NONE
-        return DiskStatus.LOW if self.is_low else DiskStatus.OK
+        return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
 
     def may_try(self, part: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
@@ -114,10 +114,10 @@ def describe_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[str, D
 
     Peers do not report their disk size, so the message uses the largest reserve for them.
     """
-    if local.disk_status is not DiskStatus.OK:
+    if local.disk_status is not DiskStatus.PLENTY:
         return f"{_round_up_to_mib(local.needed_bytes)} MiB must be free on {name}, {local.free_bytes >> 20} MiB are"
     low_peers = " and ".join(
-        sorted(other for other, disk_status in peer_statuses.items() if disk_status is not DiskStatus.OK)
+        sorted(other for other, disk_status in peer_statuses.items() if disk_status is not DiskStatus.PLENTY)
     )
     return f"with {_round_up_to_mib(DiskSpace().needed_bytes)} MiB free on {low_peers or 'the other nodes'} they go on"
 
@@ -131,7 +131,7 @@ def assess_outlook(voters: int, local: DiskStatus, peer_statuses: Iterable[DiskS
     """Return the outlook of a leader that is a voter. `peer_statuses` are those of the other reachable voters."""
     majority = voters // 2 + 1
     statuses = list(peer_statuses)
-    with_space = statuses.count(DiskStatus.OK)
-    has_local_space = local is DiskStatus.OK
+    with_space = statuses.count(DiskStatus.PLENTY)
+    has_local_space = local is DiskStatus.PLENTY
     is_outvoted = with_space + has_local_space < majority <= len(statuses) + 1
     return DiskOutlook(not has_local_space or is_outvoted, with_space >= majority)

@@ -83,7 +83,7 @@ class FollowerProgress:
     round: int = 0  # latest round that it responded to
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
-    disk_status: DiskStatus = DiskStatus.OK  # its reported disk status
+    disk_status: DiskStatus = DiskStatus.PLENTY  # its reported disk status
     snapshot: OutgoingSnapshot | None = None
     _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each in-flight message
     _sent_bytes: int = 0

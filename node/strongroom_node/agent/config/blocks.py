@@ -16,7 +16,7 @@ def drop_items(body: ObjectValue, names: Collection[str] = ()) -> ObjectValue:
         for item in body.items
         if item.name.lower() not in names and not (isinstance(item.value, Literal) and item.value.kind is Kind.NULL)
     )
-    return ObjectValue(items, body.at, body.source, body.is_json)
+    return ObjectValue(items, body.offset, body.source, body.is_json)
 
 
 def list_blocks(parent: ObjectValue, name: str, labels: int = 0) -> list[Block]:

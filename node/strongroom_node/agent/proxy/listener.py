@@ -121,5 +121,5 @@ def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
         cipher_suites=config.tls_cipher_suites,
         client_ca=Path(config.tls_client_ca_file) if config.tls_client_ca_file else None,
         requires_client_certificate=config.tls_require_and_verify_client_cert,
-        asks_client_certificate=False,
+        requests_client_certificate=False,
     )

@@ -66,7 +66,7 @@ def _scan_tokens(text: str) -> Iterator[_Token]:
     text, offset = lexer.source.text, 0
     while True:
         is_end = lexer.next() == "EOF"
-        start = len(text) if is_end else lexer.at
+        start = len(text) if is_end else lexer.offset
         for match in _TRIVIA.finditer(text, offset, start):
             yield _Token(match.lastgroup or "", match.group())
         if is_end:

@@ -62,7 +62,7 @@ class JoinAdmission:
         membership: Membership,
         ca_store: ClusterCAStore,
         roster: Roster,
-        seal_facts: JoinSealInfo,
+        seal_info: JoinSealInfo,
         monotonic: Callable[[], float],
     ) -> None:
         self._barrier = barrier
@@ -70,11 +70,11 @@ class JoinAdmission:
         self._membership = membership
         self._ca_store = ca_store
         self._roster = roster
-        self._seal_facts = seal_facts
+        self._seal_info = seal_info
         self._monotonic = monotonic
         self._challenger: JoinChallenger | None = None
         self._generation = -1
-        self._repeats = LogLimiter(monotonic)
+        self._log_limiter = LogLimiter(monotonic)
 
     def close(self) -> None:
         """Wipe the join key, which invalidates outstanding challenges."""
@@ -84,7 +84,7 @@ class JoinAdmission:
 
     def issue_challenge(self, node_id: str) -> dict[str, Any]:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
-        kind, plan, wrapped = self._seal_facts.build_join_record()
+        kind, plan, wrapped = self._seal_info.build_join_record()
         try:
             challenge = self._get_challenger().issue_challenge(node_id, self._monotonic())
         except JoinRejected as error:
@@ -109,7 +109,9 @@ class JoinAdmission:
                 raise Unavailable("the cluster has no CA yet")
             grant = self._get_challenger().seal_grant(challenge_bytes, candidate, credentials, self._log.members)
         except JoinRejected as error:
-            self._repeats.log(_log.warning, "joining node rejected", node_id=candidate.node_id[:64], reason=str(error))
+            self._log_limiter.log(
+                _log.warning, "joining node rejected", node_id=candidate.node_id[:64], reason=str(error)
+            )
             raise BadRequest(str(error)) from error
         _log.info(
             "joining node admitted", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter

@@ -32,8 +32,8 @@ _log = structlog.get_logger("core.ha")
 REQUEST_TIMEOUT_SECONDS: Final = 10.0
 RESPONSE_BYTES_MAX: Final = 1 << 20
 _SHARES_MAX: Final = 255
-_CHALLENGE: Final = "sys/storage/raft/bootstrap/challenge"
-_ANSWER: Final = "sys/storage/raft/bootstrap/answer"
+_CHALLENGE_PATH: Final = "sys/storage/raft/bootstrap/challenge"
+_ANSWER_PATH: Final = "sys/storage/raft/bootstrap/answer"
 
 
 class JoinUnavailable(Exception):
@@ -57,7 +57,7 @@ class JoinClient:
     def __init__(self, candidate: JoinCandidate, targets: Sequence[JoinTarget]) -> None:
         self.candidate = candidate
         self._targets = tuple(targets)
-        self._repeats = LogLimiter(time.monotonic)
+        self._log_limiter = LogLimiter(time.monotonic)
 
     async def request_invitation(self) -> JoinInvitation:
         """Return an invitation from the first target that provides one. Raises JoinUnavailable."""
@@ -81,7 +81,7 @@ class JoinClient:
             return await self._request_grant(invitation, join_key)
         except JoinUnavailable as error:
             log_fields = {"address": invitation.address, "reason": str(error)}
-            self._repeats.log(_log.info, "invitation is no longer valid; requesting another", **log_fields)
+            self._log_limiter.log(_log.info, "invitation is no longer valid; requesting another", **log_fields)
             return await self._request_grant(await self.request_invitation(), join_key)
 
     async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
@@ -98,13 +98,13 @@ class JoinClient:
                 "challenge": base64.b64encode(challenge).decode(),
                 "answer": base64.b64encode(proof).decode(),
             }
-            granted = await self._post(invitation.target, invitation.address, _ANSWER, body)
-            return open_grant(join_key, _decode_field(granted, "grant"), challenge, candidate)
+            grant_response = await self._post(invitation.target, invitation.address, _ANSWER_PATH, body)
+            return open_grant(join_key, _decode_field(grant_response, "grant"), challenge, candidate)
         except JoinFailed as error:
             raise JoinUnavailable(str(error)) from error
 
     async def _request_challenge(self, target: JoinTarget, address: str) -> dict[str, Any]:
-        return await self._post(target, address, _CHALLENGE, {"server_id": self.candidate.node_id})
+        return await self._post(target, address, _CHALLENGE_PATH, {"server_id": self.candidate.node_id})
 
     async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Send a POST request and return the response's `data`. Raises JoinUnavailable."""
@@ -161,7 +161,7 @@ def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     data = body.get("data") if isinstance(body, dict) else None
     if status != 200 or not isinstance(data, dict):
         errors = body.get("errors") if isinstance(body, dict) else None
-        words = "; ".join(str(each) for each in errors[:4]) if isinstance(errors, list) else ""
+        words = "; ".join(str(error) for error in errors[:4]) if isinstance(errors, list) else ""
         raise JoinUnavailable(f"status {status} {words}".strip()[:400])
     return data
 

@@ -17,7 +17,7 @@ _log = structlog.get_logger("core.ha")
 DATA_TIMEOUT_SECONDS: Final = 600.0
 """Timeout for the cluster's data to arrive, as a snapshot or as log entries."""
 
-_PAUSE_SECONDS: Final = 1.0
+_RETRY_SECONDS: Final = 1.0
 
 
 class PendingMember:
@@ -56,7 +56,7 @@ class PendingMember:
         try:
             async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._arrival:
                 while not await self._is_up_to_date():
-                    await store.log.wait_until_applied(store.log.applied_index + 1, _PAUSE_SECONDS)
+                    await store.log.wait_until_applied(store.log.applied_index + 1, _RETRY_SECONDS)
         except TimeoutError as error:
             await store.leave()
             raise Unavailable("let in, but the cluster's data did not arrive in time") from error

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 import structlog
-from msgspec import Struct, msgpack
+from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.snapshots.staging import SPARE_BYTES
@@ -44,7 +44,7 @@ _PREFIX_CHARACTERS_MAX: Final = 100
 _ERROR_CHARACTERS_MAX: Final = 500
 _NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
 _FILE_PREFIX: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]*")
-_STAMP: Final = r"-\d{8}T\d{6}Z-\d+"
+_TIMESTAMP: Final = r"-\d{8}T\d{6}Z-\d+"
 
 
 class SnapshotSchedule(Struct, frozen=True, kw_only=True):
@@ -75,12 +75,12 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
 class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
 
-    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished. `passed` is
-    when a snapshot last passed.
+    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished. `passed_at`
+    is when a snapshot last passed.
     """
 
     errors: int = 0
-    tried: float = 0.0
+    attempted_at: float = field(name="tried", default=0.0)
     started: float = 0.0
     ended: float = 0.0
     error: str = ""
@@ -88,7 +88,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     verified: float = 0.0
     verified_result: str = ""
     verified_error: str = ""
-    passed: float = 0.0
+    passed_at: float = field(name="passed", default=0.0)
 
     @property
     def is_unverified(self) -> bool:
@@ -106,10 +106,10 @@ class SnapshotAttempt:
 
 def compute_next_start(schedule: SnapshotSchedule, outcome: ScheduleStatus, now: float) -> float:
     """Return when the next snapshot is due. A new schedule, or one missed without a leader, is due immediately."""
-    if not outcome.tried:
+    if not outcome.attempted_at:
         return now
-    pause = min(schedule.interval, RETRY_SECONDS) if outcome.errors else schedule.interval
-    return outcome.tried + pause
+    delay = min(schedule.interval, RETRY_SECONDS) if outcome.errors else schedule.interval
+    return outcome.attempted_at + delay
 
 
 class SnapshotObserver(Protocol):
@@ -140,7 +140,7 @@ class AutoSnapshots:
         barrier: Barrier,
         snapshots: SnapshotStreamer,
         verifier: SnapshotVerifier,
-        folders: AllowedDirectories,
+        directories: AllowedDirectories,
         observer: Callable[[], SnapshotObserver],
         now: Callable[[], float],
     ) -> None:
@@ -148,7 +148,7 @@ class AutoSnapshots:
         self._outcomes = barrier.view("core/raft/snapshot-status/")
         self._snapshots = snapshots
         self._verifier = verifier
-        self._folders = folders
+        self._directories = directories
         self._observer = observer
         self._now = now
         self._worker = IOThread("auto-snapshot")
@@ -175,7 +175,7 @@ class AutoSnapshots:
         return (
             unwritten_status
             if unwritten_status is not None
-            and (unwritten_status.tried, unwritten_status.verified) > (written.tried, written.verified)
+            and (unwritten_status.attempted_at, unwritten_status.verified) > (written.attempted_at, written.verified)
             else written
         )
 
@@ -195,7 +195,7 @@ class AutoSnapshots:
             if fault := schedule.find_error():
                 raise BadRequest(fault)
             try:
-                self._folders.resolve(schedule.path_prefix)
+                self._directories.resolve(schedule.path_prefix)
             except DirectoryNotAllowed as error:
                 raise BadRequest(str(error)) from error
             tx.put(name, msgpack.encode(schedule))
@@ -220,19 +220,21 @@ class AutoSnapshots:
         while True:
             self._changed.clear()
             now = self._now()
-            due = sorted(
+            next_starts = sorted(
                 (compute_next_start(schedule, self.get_status(name), now), name)
                 for name, schedule in self._iter_schedules()
             )
-            if due and due[0][0] <= now:
-                await self.take_snapshot(due[0][1])
+            if next_starts and next_starts[0][0] <= now:
+                await self.take_snapshot(next_starts[0][1])
                 continue
-            if unverified := [name for _, name in due if self.get_status(name).is_unverified]:
+            if unverified := [name for _, name in next_starts if self.get_status(name).is_unverified]:
                 await self.verify_snapshot(unverified[0])
                 continue
-            pause = min(due[0][0] - now, POLL_INTERVAL_SECONDS_MAX) if due else POLL_INTERVAL_SECONDS_MAX
+            delay = (
+                min(next_starts[0][0] - now, POLL_INTERVAL_SECONDS_MAX) if next_starts else POLL_INTERVAL_SECONDS_MAX
+            )
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause):
+                async with asyncio.timeout(delay):
                     await self._changed.wait()
 
     def close(self) -> None:
@@ -257,7 +259,9 @@ class AutoSnapshots:
             reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=before.errors + 1)
             self._observer().record_snapshot_failed(name)
-            failed = replace(before, errors=before.errors + 1, tried=started, error=reason[:_ERROR_CHARACTERS_MAX])
+            failed = replace(
+                before, errors=before.errors + 1, attempted_at=started, error=reason[:_ERROR_CHARACTERS_MAX]
+            )
             await self._record_outcome(name, failed)
             return
         finally:
@@ -268,7 +272,11 @@ class AutoSnapshots:
         await self._record_outcome(
             name,
             ScheduleStatus(
-                tried=started, started=started, ended=self._now(), url=f"file://{path}", passed=before.passed
+                attempted_at=started,
+                started=started,
+                ended=self._now(),
+                url=f"file://{path}",
+                passed_at=before.passed_at,
             ),
         )
 
@@ -278,7 +286,9 @@ class AutoSnapshots:
         if schedule is None:
             return
         try:
-            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as directory:
+            with await self._worker.run(
+                SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
+            ) as directory:
                 file = await self._worker.run(directory.open_snapshot, status.url.rpartition("/")[2])
             with file:
                 verdict = await self._verifier.verify_file(file.fileno())
@@ -300,7 +310,7 @@ class AutoSnapshots:
             verified=now,
             verified_result=verdict.result,
             verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
-            passed=now if verdict.result == GOOD else status.passed,
+            passed_at=now if verdict.result == GOOD else status.passed_at,
         )
         await self._record_outcome(name, verified)
 
@@ -319,7 +329,7 @@ class AutoSnapshots:
 
     async def _save(self, name: str, schedule: SnapshotSchedule, started: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
-        with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as directory:
+        with await self._worker.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
             for left in await self._worker.run(
                 directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
             ):
@@ -333,20 +343,20 @@ class AutoSnapshots:
             chunks = self._snapshots.open_stream()
             try:
                 first = await anext(chunks)
-                stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
-                final = f"{schedule.file_prefix}-{name}-{stamp}-{chunks.index}{SUFFIX}"
+                timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
+                final = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
                 self._attempts[name] = SnapshotAttempt(started, f"file://{directory.path / final}")
-                draft = final + INCOMPLETE
+                temporary_name = final + INCOMPLETE
                 try:
-                    await self._worker.run(directory.create, draft)
+                    await self._worker.run(directory.create, temporary_name)
                     await self._write(first, directory, schedule, before)
                     async for chunk in chunks:
                         await self._write(chunk, directory, schedule, before + chunks.size)
-                    await self._worker.run(directory.finish, draft, final)
+                    await self._worker.run(directory.finish, temporary_name, final)
                 except FileExistsError:
                     raise  # not our file, so do not delete it
                 except BaseException:
-                    directory.delete(draft)
+                    directory.delete(temporary_name)
                     raise
             finally:
                 chunks.close()
@@ -363,25 +373,27 @@ class AutoSnapshots:
         """Delete the oldest snapshots in excess of `retain`."""
         clock = time.monotonic()
         try:
-            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as directory:
+            with await self._worker.run(
+                SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
+            ) as directory:
                 stored: list[SnapshotFile] = await self._worker.run(
                     directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
                 )
                 retained = stored[-schedule.retain :]
-                for old in stored[: -schedule.retain]:
-                    await self._worker.run(directory.delete, old.name)
-                    _log.info("old automatic snapshot deleted", schedule=name, path=str(directory.path / old.name))
+                for snapshot in stored[: -schedule.retain]:
+                    await self._worker.run(directory.delete, snapshot.name)
+                    _log.info("old automatic snapshot deleted", schedule=name, path=str(directory.path / snapshot.name))
         except (OSError, DirectoryNotAllowed) as error:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
             return
-        self.usage[name] = (len(retained), sum(each.size for each in retained))
+        self.usage[name] = (len(retained), sum(retained_file.size for retained_file in retained))
         if len(retained) < len(stored):
             self._observer().record_snapshots_rotated(name, time.monotonic() - clock)
 
 
-def _build_name_pattern(name: str, schedule: SnapshotSchedule, ending: str) -> re.Pattern[str]:
+def _build_name_pattern(name: str, schedule: SnapshotSchedule, suffix: str) -> re.Pattern[str]:
     """Return a pattern that matches this schedule's file names and no other schedule's."""
-    return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _STAMP + re.escape(ending))
+    return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _TIMESTAMP + re.escape(suffix))
 
 
 def _decode_schedule(packed: bytes) -> SnapshotSchedule:

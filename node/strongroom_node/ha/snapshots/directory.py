@@ -48,9 +48,9 @@ class SnapshotFile:
 class AllowedDirectories:
     """The allowed directories: `snapshots/` under the node's `storage` directory, and those in `configured`."""
 
-    def __init__(self, storage: Path, configured: tuple[str, ...] = ()) -> None:
+    def __init__(self, storage: Path, configured_roots: tuple[str, ...] = ()) -> None:
         self._storage = storage.absolute()
-        self._roots = tuple(Path(os.path.normpath(directory)) for directory in configured if os.path.isabs(directory))  # noqa: PTH117
+        self._roots = tuple(Path(os.path.normpath(root)) for root in configured_roots if Path(root).is_absolute())
 
     def resolve(self, prefix: str) -> ConfinedPath:
         """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
@@ -63,10 +63,10 @@ class AllowedDirectories:
             raise DirectoryNotAllowed("path_prefix is too long")
         if not prefix_path.is_absolute():
             return ConfinedPath(self._storage, (NAME, *prefix_path.parts))
-        for root, below in ((self._storage, (NAME,)), *((root, ()) for root in self._roots)):
-            full_path = root.joinpath(*below)
+        for root, subdirectories in ((self._storage, (NAME,)), *((root, ()) for root in self._roots)):
+            full_path = root.joinpath(*subdirectories)
             if prefix_path.is_relative_to(full_path):
-                return ConfinedPath(root, (*below, *prefix_path.relative_to(full_path).parts))
+                return ConfinedPath(root, (*subdirectories, *prefix_path.relative_to(full_path).parts))
         raise DirectoryNotAllowed(
             f"snapshots may be written below {self._storage / NAME} and the directories of snapshot_dirs in the"
             f" configuration only, not to {prefix[:200]}"
@@ -126,10 +126,10 @@ class SnapshotDirectory:
         while view:
             view = view[os.write(self._file, view) :]
 
-    def finish(self, draft: str, name: str) -> None:
+    def finish(self, temporary_name: str, name: str) -> None:
         """Sync the file and durably rename it to `name`. Raises OSError."""
         os.fsync(self._file)
-        os.rename(draft, name, src_dir_fd=self._handle, dst_dir_fd=self._handle)
+        os.rename(temporary_name, name, src_dir_fd=self._handle, dst_dir_fd=self._handle)
         os.fsync(self._handle)
 
     def open_snapshot(self, name: str) -> BinaryIO:
@@ -151,9 +151,9 @@ class SnapshotDirectory:
             if pattern.fullmatch(name) is None:
                 continue
             try:
-                about = os.stat(name, dir_fd=self._handle, follow_symlinks=False)
+                status = os.stat(name, dir_fd=self._handle, follow_symlinks=False)
             except FileNotFoundError:
                 continue
-            if stat.S_ISREG(about.st_mode) and about.st_uid == os.geteuid() and about.st_nlink == 1:
-                snapshot_files.append(SnapshotFile(name, about.st_size))
+            if stat.S_ISREG(status.st_mode) and status.st_uid == os.geteuid() and status.st_nlink == 1:
+                snapshot_files.append(SnapshotFile(name, status.st_size))
         return snapshot_files

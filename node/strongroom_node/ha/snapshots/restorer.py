@@ -35,7 +35,7 @@ _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 
 _VIEW: Final = "core/raft/"
 _NODES: Final = "nodes/"
-_CARRIED: Final = ("authorities",)
+_PRESERVED: Final = ("authorities",)
 _NODES_MAX: Final = 1024
 
 
@@ -92,16 +92,16 @@ class SnapshotRestorer:
         store: ClusterStore,
         target: RestoreTarget,
         membership: FreezableMembership,
-        seal_facts: JoinSealInfo,
+        seal_info: JoinSealInfo,
         active_address: Callable[[], str],
     ) -> None:
         self._store = store
         self._target = target
         self._membership = membership
-        self._seal_facts = seal_facts
+        self._seal_info = seal_info
         self._active_address = active_address
         self._worker = IOThread("restore")
-        self._running: asyncio.Future[None] | None = None
+        self._restore_task: asyncio.Future[None] | None = None
         self._is_busy = False
         self._is_stopping = False
         self.is_replacing = False
@@ -132,13 +132,13 @@ class SnapshotRestorer:
         try:
             await self._spool_upload(upload, file)
             # From here on the restore runs to completion, even if the request is cancelled.
-            self._running = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
-            self._running.add_done_callback(self._on_restore_done)
+            self._restore_task = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
+            self._restore_task.add_done_callback(self._on_restore_done)
         except BaseException:
             await self._worker.run(_remove_file, file)
             self._is_busy = False
             raise
-        await asyncio.shield(self._running)
+        await asyncio.shield(self._restore_task)
 
     async def install(
         self, fill: Callable[[StageDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
@@ -158,9 +158,9 @@ class SnapshotRestorer:
         except BaseException:
             await self._end_installation(draft, on_done)
             raise
-        self._running = asyncio.ensure_future(self._install_draft(draft, on_done))
-        self._running.add_done_callback(self._on_restore_done)
-        await asyncio.shield(self._running)
+        self._restore_task = asyncio.ensure_future(self._install_draft(draft, on_done))
+        self._restore_task.add_done_callback(self._on_restore_done)
+        await asyncio.shield(self._restore_task)
 
     async def _install_draft(self, draft: StageDraft, on_done: Callable[[], None]) -> None:
         self._membership.is_frozen = True
@@ -182,8 +182,8 @@ class SnapshotRestorer:
         """Abort a restore in progress if that is still possible, and wait for it to finish."""
         self._is_stopping = True
         self._target.abort("the node stops")
-        if self._running is not None:
-            await asyncio.wait([self._running])
+        if self._restore_task is not None:
+            await asyncio.wait([self._restore_task])
         self._is_stopping = False
 
     def close(self) -> None:
@@ -192,19 +192,19 @@ class SnapshotRestorer:
 
     def require_active(self) -> None:
         """Raise RedirectToActive or Unavailable on a standby: an upload cannot be forwarded."""
-        log, own = self._store.log, self._store.settings.node_id
+        log, own_id = self._store.log, self._store.settings.node_id
         if log.is_active:
             return
-        address = "" if log.leader in {None, own} else self._active_address()
+        address = "" if log.leader in {None, own_id} else self._active_address()
         if address:
             raise RedirectToActive(address)
         raise Unavailable("no node is active that could restore a snapshot; nothing was done")
 
-    def _on_restore_done(self, running: asyncio.Future[None]) -> None:
+    def _on_restore_done(self, task: asyncio.Future[None]) -> None:
         """Mark the task's exception as retrieved: the caller has either received it or been cancelled."""
-        self._running = None
-        if not running.cancelled():
-            running.exception()
+        self._restore_task = None
+        if not task.cancelled():
+            task.exception()
 
     # Receiving
 
@@ -215,13 +215,13 @@ class SnapshotRestorer:
         if (upload.length or 0) > limit:
             raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that this node accepts")
         handle = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
-        size = looked = 0
+        size = checked_size = 0
         try:
             async for data in upload:
                 self._store.barrier.require_unsealed()
                 size += len(data)
-                if size - looked > _SPACE_CHECK_INTERVAL_BYTES:
-                    looked = size
+                if size - checked_size > _SPACE_CHECK_INTERVAL_BYTES:
+                    checked_size = size
                     limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
                     raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that are allowed")
@@ -281,16 +281,16 @@ class SnapshotRestorer:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
         special_records: dict[bytes, bytes | None] = {}
 
-        def judge(get: Get) -> None:
-            special_records.update((key, get(key)) for key in self._seal_facts.seal_record_keys)
+        def validate(get: Get) -> None:
+            special_records.update((key, get(key)) for key in self._seal_info.seal_record_keys)
 
-        present = self._collect_preserved_state(await self._reserve_index())
+        restore_context = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._worker.run(
             lambda: unpack_archive(
-                file, draft, present, judge, is_forced=is_forced, is_stopping=lambda: self._is_stopping
+                file, draft, restore_context, validate, is_forced=is_forced, is_stopping=lambda: self._is_stopping
             )
         )
-        await self._seal_facts.require_restorable(special_records.get)
+        await self._seal_info.require_restorable(special_records.get)
         if self._is_stopping:
             raise StagingRejected("the node stops")
         return unpacked
@@ -306,15 +306,15 @@ class SnapshotRestorer:
         """Collect the current state that survives the restore: the node records, the CAs, and the site's links."""
         barrier = self._store.barrier
         view = barrier.view(_VIEW)
-        names = [*_CARRIED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
-        carried = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
+        names = [*_PRESERVED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
+        overrides = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
         for path in (SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.whole.get(path)) is not None:
-                carried[path] = value
+                overrides[path] = value
         # With the archive's link keys, a cluster that restores another one's snapshot could pose as that site.
-        own = ((_VIEW + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
-        return RestoreContext(barrier.keys.root_key(), index, own, carried, self._store.log.members.format)
+        local_prefixes = ((_VIEW + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
+        return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
 
 
 def _write_all(handle: int, data: bytes) -> None:

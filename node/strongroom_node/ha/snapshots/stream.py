@@ -68,7 +68,7 @@ class SnapshotStreamer:
         self.require_capacity()
         barrier, origin, now = self._store.barrier, self._origin(), self._now()
         seal, term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
-        facts = ArchiveOrigin(
+        archive_origin = ArchiveOrigin(
             origin.product,
             format_micros(micros(int(now))),
             int(now),
@@ -77,11 +77,11 @@ class SnapshotStreamer:
             origin.seal,
             term,
         )
-        moment, index, at = self._store.open_read_view()
-        archive = ArchiveWriter(moment, (index, at), self._store.log.members, facts, seal)
+        view, index, last_term = self._store.open_read_view()
+        archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, seal)
         self._open.add(stream)
         _log.info("snapshot started", index=index)
-        return ArchiveInProgress(moment, index, archive, archive.iter_chunks(), self._executor)
+        return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor)
 
     def unregister_archive(self, stream: "ArchiveStream") -> None:
         """Unregister an archive that is complete or aborted."""
@@ -92,12 +92,12 @@ class SnapshotStreamer:
 class ArchiveInProgress:
     """An archive in progress."""
 
-    moment: ReadView
+    view: ReadView
     index: int
     archive: ArchiveWriter
     iterator: Iterator[bytes]
     executor: ThreadPoolExecutor
-    began: float = field(default_factory=time.monotonic)
+    started_at: float = field(default_factory=time.monotonic)
     size: int = 0
 
 
@@ -107,7 +107,7 @@ class ArchiveStream:
     def __init__(self, owner: SnapshotStreamer) -> None:
         self._owner = owner
         self._archive: ArchiveInProgress | None = None
-        self._is_over = False
+        self._is_closed = False
 
     @property
     def size(self) -> int:
@@ -125,17 +125,17 @@ class ArchiveStream:
 
     async def __anext__(self) -> bytes:
         """Return the next chunk. Raises Unavailable if the snapshot was aborted."""
-        if self._archive is None and not self._is_over:
+        if self._archive is None and not self._is_closed:
             self._archive = self._owner.start_archive(self)
         archive = self._archive
-        if archive is None or self._is_over:
+        if archive is None or self._is_closed:
             raise Unavailable("the snapshot was aborted")
         try:
             chunk = await asyncio.get_running_loop().run_in_executor(archive.executor, next, archive.iterator, None)
         except StoreCorrupt as error:
             raise Unavailable("the snapshot was aborted because the store was replaced") from error
         if chunk is None:
-            seconds = round(time.monotonic() - archive.began, 3)
+            seconds = round(time.monotonic() - archive.started_at, 3)
             _log.info("snapshot completed", index=archive.index, bytes=archive.size, seconds=seconds)
             self._release_view()
             raise StopAsyncIteration
@@ -144,12 +144,12 @@ class ArchiveStream:
 
     def close(self) -> None:
         """Release the view of the store, aborting the archive if it is incomplete."""
-        if not self._is_over and self._archive is not None:
+        if not self._is_closed and self._archive is not None:
             _log.warning("snapshot aborted", index=self._archive.index, bytes=self._archive.size)
         self._release_view()
 
     def _release_view(self) -> None:
-        self._is_over = True
+        self._is_closed = True
         if self._archive is not None:
-            self._archive.moment.close()
+            self._archive.view.close()
         self._owner.unregister_archive(self)

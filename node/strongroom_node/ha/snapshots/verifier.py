@@ -151,15 +151,15 @@ class SnapshotVerifier:
         if self._is_busy:  # before the body is read
             raise Unavailable("another snapshot is being verified on this node; try again later")
         sender, receiver = socket.socketpair()
-        verifying = asyncio.create_task(self.verify_file(receiver.fileno(), export))
-        verifying.add_done_callback(lambda _task: receiver.close())  # ends a send that nothing reads any more
+        verification_task = asyncio.create_task(self.verify_file(receiver.fileno(), export))
+        verification_task.add_done_callback(lambda _task: receiver.close())  # ends a send that nothing reads any more
         try:
             await _send_upload(upload, sender)
-            return await verifying
+            return await verification_task
         finally:
             sender.close()
-            verifying.cancel()
-            await asyncio.gather(verifying, return_exceptions=True)
+            verification_task.cancel()
+            await asyncio.gather(verification_task, return_exceptions=True)
 
     async def _run_process(self, archive: int, export: ExportRequest | None) -> Verdict:
         parent_socket, child_socket = socket.socketpair()

@@ -43,16 +43,16 @@ class Acceptor:
     """A listener's accept loop, and the pending connections that are not yet a `HTTPConnection`."""
 
     def __init__(
-        self, listener: "Listener", bound: Sequence[socket.socket], deal: DispatchConnection | None = None
+        self, listener: "Listener", bound: Sequence[socket.socket], dispatch: DispatchConnection | None = None
     ) -> None:
         """Accept on the non-blocking sockets in `bound`. Without any, `adopt_connection` supplies connections."""
         self._listener = listener
         self._sockets = bound
-        self._deal = deal
+        self._dispatch = dispatch
         self._tasks: dict[asyncio.Task[None], None] = {}
         """Pending connections, in order of arrival."""
-        for listening in bound:
-            self._watch_socket(listening)
+        for server_socket in bound:
+            self._watch_socket(server_socket)
 
     @property
     def port(self) -> int:
@@ -111,15 +111,17 @@ class Acceptor:
         self._start_pending(client, peer, self._serve(client, peer, is_inside=is_inside))
 
     def _offer_to_worker(self, client: socket.socket, peer: Peer) -> bool:
-        return self._deal is not None and self._deal(client, peer)
+        return self._dispatch is not None and self._dispatch(client, peer)
 
-    def _start_pending(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
-        most = max(self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
-        if len(self._tasks) >= most and self._listener.needs_handshake:
-            silent = next(iter(self._tasks))  # the oldest pending connection
-            del self._tasks[silent]
-            silent.cancel()
-        task = self._listener.loop.create_task(self._run_or_close(client, peer, work))
+    def _start_pending(self, client: socket.socket, peer: Peer, coroutine: Coroutine[Any, Any, None]) -> None:
+        pending_max = max(
+            self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
+        )
+        if len(self._tasks) >= pending_max and self._listener.needs_handshake:
+            oldest = next(iter(self._tasks))  # the oldest pending connection
+            del self._tasks[oldest]
+            oldest.cancel()
+        task = self._listener.loop.create_task(self._run_or_close(client, peer, coroutine))
         self._tasks[task] = None
         task.add_done_callback(self._on_pending_done)
 
@@ -127,9 +129,9 @@ class Acceptor:
         self._tasks.pop(task, None)
         self._listener.notify_if_drained()
 
-    async def _run_or_close(self, client: socket.socket, peer: Peer, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_or_close(self, client: socket.socket, peer: Peer, coroutine: Coroutine[Any, Any, None]) -> None:
         try:
-            await work
+            await coroutine
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
             # Port checks abort the handshake, so log those errors only at debug level.
             emit = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
@@ -167,14 +169,14 @@ class Acceptor:
         client that stops halfway costs nothing.
         """
         loop = self._listener.loop
-        seen = 0
+        peeked_bytes = 0
         while True:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, seen + 1)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked_bytes + 1)
             await _wait_until_readable(loop, client)
             data = client.recv(_PEEK_BYTES, socket.MSG_PEEK)
-            if len(data) <= seen:
+            if len(data) <= peeked_bytes:
                 raise ProxyHeaderInvalid("the connection was closed")
-            seen = len(data)
+            peeked_bytes = len(data)
             try:
                 header = parse_proxy_header(data)
             except NoProxyHeader:

@@ -100,4 +100,4 @@ def get_peer_certificates(session: Any) -> tuple[bytes, ...]:
     if session is None or session.getpeercert(binary_form=True) is None:
         return ()
     # Public as `SSLObject.get_unverified_chain` from Python 3.13 on.
-    return tuple(each.public_bytes(_ssl.ENCODING_DER) for each in session._sslobj.get_unverified_chain())  # noqa: SLF001
+    return tuple(certificate.public_bytes(_ssl.ENCODING_DER) for certificate in session._sslobj.get_unverified_chain())  # noqa: SLF001

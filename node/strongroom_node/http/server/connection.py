@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _BODY_TRUNCATED: Final = "the request body is truncated"
-_TOO_LATE: Final = "the request did not arrive in time"
+_READ_TIMEOUT: Final = "the request did not arrive in time"
 _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may pipeline ahead of its responses before reading pauses."""
 
@@ -41,18 +41,18 @@ class HTTPConnection(asyncio.Protocol):
     """
 
     __slots__ = (
-        "_held",
         "_is_paused",
         "_listener",
         "_messages",
+        "_reserved_bytes",
+        "_resume_handle",
         "_task",
-        "_turn",
         "_unsent",
         "_upload",
         "certificates",
         "deadline",
         "has_ended",
-        "has_spoken",
+        "has_received_data",
         "peer",
         "since",
         "stalled",
@@ -64,10 +64,10 @@ class HTTPConnection(asyncio.Protocol):
         self._listener = listener
         self.state = states.HEAD
         self._messages = MessageReader()
-        self._held = 0  # body bytes charged to the listener's budget
+        self._reserved_bytes = 0  # body bytes charged to the listener's budget
         self._upload: IncomingUpload | None = None
         self._task: asyncio.Task[None] | None = None  # produces the response; outlives the client
-        self._turn: asyncio.Handle | None = None  # resumes after yielding to other connections
+        self._resume_handle: asyncio.Handle | None = None  # resumes after yielding to other connections
         self._unsent = b""
         self._is_paused = False
         self.transport: Any = None
@@ -81,7 +81,7 @@ class HTTPConnection(asyncio.Protocol):
         """When the listener times out this connection, in seconds of the loop's clock; 0 means never."""
         self.since = 0.0
         """When the connection was opened, or last had a request or a response."""
-        self.has_spoken = False
+        self.has_received_data = False
 
     # --- asyncio.Protocol ----------------------------------------------------------------------------
 
@@ -130,10 +130,10 @@ class HTTPConnection(asyncio.Protocol):
         """Stay open to send the pending responses after a half-close, except with TLS, which does not support it."""
         self.has_ended = True
         self.flush()  # TLS accepts no more writes after this
-        if self._upload is not None and self._turn is None:
+        if self._upload is not None and self._resume_handle is None:
             self._upload.fail(WireError(400, _BODY_TRUNCATED))
         self._release_waiting_work()
-        is_busy = self._task is not None or self._turn is not None or self.stalled is not None
+        is_busy = self._task is not None or self._resume_handle is not None or self.stalled is not None
         return is_busy and self.state is not states.LINGERING and self.transport.get_extra_info("sslcontext") is None
 
     def _release_waiting_work(self) -> None:
@@ -153,18 +153,18 @@ class HTTPConnection(asyncio.Protocol):
         if self.state >= states.RELAYING:
             return
         self._messages.add(data)
-        self._process_buffer() if self._turn is None else self._update_flow_control()
+        self._process_buffer() if self._resume_handle is None else self._update_flow_control()
 
     # --- messages ------------------------------------------------------------------------------------
 
     @property
     def buffered_bytes(self) -> int:
         """Return the number of bytes received but not yet consumed."""
-        return self._messages.waiting + (0 if self._upload is None else self._upload.buffered_bytes)
+        return self._messages.buffered_bytes + (0 if self._upload is None else self._upload.buffered_bytes)
 
     def _process_buffer(self) -> None:
         """Process the buffered bytes."""
-        self._turn = None
+        self._resume_handle = None
         if self._upload is None:
             self._handle_requests()
         else:
@@ -183,37 +183,37 @@ class HTTPConnection(asyncio.Protocol):
                     break
                 self._respond(head)
             else:
-                self._turn = self._listener.loop.call_soon(self._process_buffer)
+                self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
         except WireError as error:
             self._reject_request(error)
-        if self.has_ended and self.state <= states.BODY and self._turn is None and self.stalled is None:
+        if self.has_ended and self.state <= states.BODY and self._resume_handle is None and self.stalled is None:
             self.close()
-        if messages.waiting or self._is_paused or self._upload is not None:
+        if messages.buffered_bytes or self._is_paused or self._upload is not None:
             self._update_flow_control()
 
     def _set_read_deadline(self) -> None:
         """Set the timeout for the rest of a request. Raises WireError if the listener's body budget is exceeded."""
         messages, timeouts = self._messages, self._listener.settings.timeouts
         if messages.head is None:
-            if messages.has_begun:
-                self._set_deadline(timeouts.head, keep=True)
+            if messages.has_partial_head:
+                self._set_deadline(timeouts.head, keep_earlier=True)
             return
-        self._held = self._listener.reserve_body_bytes(self._held, messages.kept)
+        self._reserved_bytes = self._listener.reserve_body_bytes(self._reserved_bytes, messages.body_bytes)
         if self.state is states.HEAD:
             self.state = states.BODY_EXPECTED[self.state]
-            self.has_spoken = True
+            self.has_received_data = True
             self._set_deadline(timeouts.body)
-            if messages.wants_invitation:
+            if messages.awaits_continue:
                 self.transport.write(_CONTINUE)
-        if messages.waiting:
-            self._turn = self._listener.loop.call_soon(self._process_buffer)
+        if messages.buffered_bytes:
+            self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
 
     def _update_flow_control(self) -> None:
         """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
-        most = _READ_AHEAD_BYTES_LOW if self._is_paused else _READ_AHEAD_BYTES_MAX
+        read_ahead_max = _READ_AHEAD_BYTES_LOW if self._is_paused else _READ_AHEAD_BYTES_MAX
         if (
             self.state >= states.RELAYING
-            or self._is_paused == (self.buffered_bytes > most)
+            or self._is_paused == (self.buffered_bytes > read_ahead_max)
             or self.transport.is_closing()
         ):
             return
@@ -221,8 +221,8 @@ class HTTPConnection(asyncio.Protocol):
         self.transport.pause_reading() if self._is_paused else self.transport.resume_reading()
         if (upload := self._upload) is not None:
             now = self._listener.loop.time()
-            upload.pace.pause(now) if self._is_paused else upload.pace.resume(now)
-            self.deadline = upload.pace.deadline(now)
+            upload.transfer_rate.pause(now) if self._is_paused else upload.transfer_rate.resume(now)
+            self.deadline = upload.transfer_rate.deadline(now)
 
     def _send_continue(self) -> None:
         """Send `100 Continue` for an upload, unless its body has already started to arrive."""
@@ -235,11 +235,11 @@ class HTTPConnection(asyncio.Protocol):
             self.state = states.UPLOAD_READ[self.state]
             self.deadline = 0.0  # the handler that has the body is responsible for its own timeout
         else:
-            if self._messages.waiting:
-                self._turn = self._listener.loop.call_soon(self._process_buffer)
+            if self._messages.buffered_bytes:
+                self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
             elif self.has_ended:
                 upload.fail(WireError(400, _BODY_TRUNCATED))
-            self.deadline = upload.pace.deadline(self._listener.loop.time())
+            self.deadline = upload.transfer_rate.deadline(self._listener.loop.time())
         self._update_flow_control()
 
     # --- responses -----------------------------------------------------------------------------------
@@ -248,10 +248,10 @@ class HTTPConnection(asyncio.Protocol):
         listener, body = self._listener, self._messages.body
         self._messages.body = b""  # an idle connection must not retain its last body
         self.deadline = 0.0
-        self.has_spoken = True
+        self.has_received_data = True
         if body is None:
-            pace = TransferRate(listener.loop.time(), listener.settings.timeouts.body)
-            self._upload = IncomingUpload(head, pace, self._send_continue, self._update_flow_control)
+            transfer_rate = TransferRate(listener.loop.time(), listener.settings.timeouts.body)
+            self._upload = IncomingUpload(head, transfer_rate, self._send_continue, self._update_flow_control)
         response = listener.responder.start_response(head, body or b"", self, self._upload)
         if isinstance(response, EncodedResponse):
             self._release_body()
@@ -266,19 +266,19 @@ class HTTPConnection(asyncio.Protocol):
             self.state = states.UPLOAD_STARTED[self.state]
             self._feed_upload(self._upload)
 
-    async def _await_and_send(self, head: RequestHead, work: Coroutine[Any, Any, EncodedResponse]) -> None:
-        response = await work
-        if self._held:
+    async def _await_and_send(self, head: RequestHead, coroutine: Coroutine[Any, Any, EncodedResponse]) -> None:
+        response = await coroutine
+        if self._reserved_bytes:
             self._release_body()
         chunks = response.pieces
         if chunks is None:
             self._send(head, response)
             return
-        closes = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
+        should_close = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
         if self.state >= states.RELAYING or self.transport.is_closing():
             chunks.close()
-        elif await send_stream(self, head, response, chunks, self._listener, closes=closes):
-            if closes:
+        elif await send_stream(self, head, response, chunks, self._listener, should_close=should_close):
+            if should_close:
                 self.close()
             else:
                 self.state = states.RESPONSE_SENT[self.state]
@@ -289,19 +289,19 @@ class HTTPConnection(asyncio.Protocol):
         if self.state >= states.RELAYING or self.transport.is_closing():
             return
         listener = self._listener
-        closes = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
+        should_close = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
         is_head = head is not None and head.method == "HEAD"
         data = serialize_response(
-            response, listener.fixed[response.status], listener.date(), closes=closes, is_head=is_head
+            response, listener.fixed[response.status], listener.date(), should_close=should_close, is_head=is_head
         )
-        if closes or self._messages.waiting:
+        if should_close or self._messages.buffered_bytes:
             self.transport.write(data)
         else:
             self._unsent = data
             listener.outbox.add(self)
         if self._upload is not None:
             self._discard_remaining_input()
-        elif closes:
+        elif should_close:
             self.close()
         else:
             self.state = states.RESPONSE_SENT[self.state]
@@ -310,7 +310,7 @@ class HTTPConnection(asyncio.Protocol):
 
     def _on_request_done(self, task: asyncio.Task[None]) -> None:
         self._task = None
-        if self._held:
+        if self._reserved_bytes:
             self._release_body()
         if task.cancelled():
             self._send(
@@ -326,12 +326,12 @@ class HTTPConnection(asyncio.Protocol):
             self._listener.unregister_connection(self)
         elif self.state is states.RESPONDED:
             self.state = states.TASK_ENDED[self.state]
-            if self.has_ended or self._is_paused or self._messages.waiting:
+            if self.has_ended or self._is_paused or self._messages.buffered_bytes:
                 self._handle_requests()
 
     def _release_body(self) -> None:
         """Return the body's bytes to the listener's budget, which they count against until the request is handled."""
-        self._held = self._listener.reserve_body_bytes(self._held, 0)
+        self._reserved_bytes = self._listener.reserve_body_bytes(self._reserved_bytes, 0)
 
     def flush(self) -> None:
         """Write the response that was held back for batching with other connections."""
@@ -356,7 +356,7 @@ class HTTPConnection(asyncio.Protocol):
             is_head = head is not None and head.method == "HEAD"
             self.transport.write(
                 serialize_response(
-                    response, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head
+                    response, listener.fixed[error.status], listener.date(), should_close=True, is_head=is_head
                 )
             )
             self._discard_remaining_input()
@@ -377,14 +377,14 @@ class HTTPConnection(asyncio.Protocol):
 
     # --- limits --------------------------------------------------------------------------------------
 
-    def _set_deadline(self, seconds: float, *, keep: bool = False) -> None:
-        """Set the deadline `seconds` from now; 0 means none. With `keep`, an earlier deadline stays in effect."""
+    def _set_deadline(self, seconds: float, *, keep_earlier: bool = False) -> None:
+        """Set the deadline `seconds` from now; 0 means none. With `keep_earlier`, an earlier one stays in effect."""
         now = self._listener.loop.time()
-        at = now + seconds if seconds > 0 else 0.0
-        if not keep:
-            self.deadline, self.since = at, now
-        elif at:
-            self.deadline = min(self.deadline or at, at)
+        deadline = now + seconds if seconds > 0 else 0.0
+        if not keep_earlier:
+            self.deadline, self.since = deadline, now
+        elif deadline:
+            self.deadline = min(self.deadline or deadline, deadline)
 
     def handle_timeout(self) -> None:
         """Handle an expired deadline: cancel the in-flight request or close the connection."""
@@ -392,13 +392,13 @@ class HTTPConnection(asyncio.Protocol):
             return  # finished in this loop iteration; the deadline belongs to what follows
         self.deadline = 0.0
         if self._upload is not None:
-            self._upload.fail(WireError(408, _TOO_LATE))
+            self._upload.fail(WireError(408, _READ_TIMEOUT))
         elif self._task is not None:
             self.cancel_request()
         elif self.state >= states.RELAYING or self.stalled is not None:
             self.transport.abort()
-        elif self.state is states.BODY or self._messages.waiting:
-            self._reject_request(WireError(408, _TOO_LATE))
+        elif self.state is states.BODY or self._messages.buffered_bytes:
+            self._reject_request(WireError(408, _READ_TIMEOUT))
         else:
             self.close()
 

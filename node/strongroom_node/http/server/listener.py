@@ -55,7 +55,7 @@ class Listener:
         self.is_draining = False
         self._is_closed = False
         self.body_bytes = 0
-        self._emptied = asyncio.Event()
+        self._drained = asyncio.Event()
         self.connections: dict[HTTPConnection, None] = {}
         """An ordered set of the connections, oldest first."""
         self._servers: list[asyncio.Server] = []
@@ -99,13 +99,13 @@ class Listener:
 
     # --- lifecycle -----------------------------------------------------------------------------------
 
-    async def start(self, deal: DispatchConnection | None = None) -> None:
-        """Bind and accept. `deal` may pass connections to other processes. Raises OSError naming the address."""
+    async def start(self, dispatch: DispatchConnection | None = None) -> None:
+        """Bind and accept. `dispatch` may pass connections to other processes. Raises OSError naming the address."""
         settings = self.settings
         if settings.path is not None:
             self._unix_socket = UnixSocket(settings.path, settings)
-        if deal is not None or self.needs_handshake:
-            self._acceptor = Acceptor(self, self._open_sockets(), deal)
+        if dispatch is not None or self.needs_handshake:
+            self._acceptor = Acceptor(self, self._open_sockets(), dispatch)
         else:
             serve = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
             for bound in self._open_sockets():
@@ -162,8 +162,8 @@ class Listener:
     def _stop_accepting(self) -> Acceptor:
         """Close the listening sockets, but serve the clients in their backlogs, which consider themselves connected."""
         if self._acceptor is None:
-            bound = [listening for server in self._servers for listening in server.sockets]
-            self._acceptor = Acceptor(self, [duplicate_socket(listening.fileno()) for listening in bound])
+            bound = [server_socket for server in self._servers for server_socket in server.sockets]
+            self._acceptor = Acceptor(self, [duplicate_socket(server_socket.fileno()) for server_socket in bound])
             for server in self._servers:
                 server.close()
         self._acceptor.close()
@@ -171,9 +171,9 @@ class Listener:
 
     async def _wait_until_empty(self, seconds: float) -> None:
         if self.connections or self._has_pending_connections():
-            self._emptied.clear()
+            self._drained.clear()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._emptied.wait(), seconds)
+                await asyncio.wait_for(self._drained.wait(), seconds)
 
     def _has_pending_connections(self) -> bool:
         """Return whether any connection is still pending."""
@@ -186,21 +186,25 @@ class Listener:
 
         Return False if none can be evicted or the listener is closed.
         """
-        most = self.settings.connections_max
-        if self._is_closed or (len(self.connections) >= most and not self._evict_idle(most)):
+        connections_max = self.settings.connections_max
+        if self._is_closed or (len(self.connections) >= connections_max and not self._evict_idle(connections_max)):
             return False
         self.connections[connection] = None
         return True
 
-    def _evict_idle(self, most: int) -> bool:
+    def _evict_idle(self, connections_max: int) -> bool:
         """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
         before = self.loop.time() - _UNUSED_CONNECTION_SECONDS
-        silent = [one for one in self.connections if not (one.is_busy or (one.has_spoken and one.since > before))]
-        silent.sort(key=lambda connection: (connection.has_spoken, connection.since))
-        for connection in silent[: 1 + most // _EVICTION_BATCH_DIVISOR]:
+        idle_connections = [
+            connection
+            for connection in self.connections
+            if not (connection.is_busy or (connection.has_received_data and connection.since > before))
+        ]
+        idle_connections.sort(key=lambda connection: (connection.has_received_data, connection.since))
+        for connection in idle_connections[: 1 + connections_max // _EVICTION_BATCH_DIVISOR]:
             self.connections.pop(connection, None)
             connection.transport.abort()
-        return bool(silent)
+        return bool(idle_connections)
 
     def unregister_connection(self, connection: HTTPConnection) -> None:
         """Unregister a closed connection."""
@@ -210,13 +214,17 @@ class Listener:
     def notify_if_drained(self) -> None:
         """Wake `drain` if the last open or pending connection has gone."""
         if self.is_draining and not self.connections and not self._has_pending_connections():
-            self._emptied.set()
+            self._drained.set()
 
     def reserve_body_bytes(self, before: int, after: int) -> int:
         """Change a body's share of the memory budget from `before` to `after` bytes. Raises WireError (503)."""
         total = self.body_bytes + after - before
-        most = self.settings.request_bytes_max
-        if after > max(before, _SMALL_BODY_BYTES) and total > max(BODIES_BYTES_MAX, most) and most > 0:
+        request_bytes_max = self.settings.request_bytes_max
+        if (
+            after > max(before, _SMALL_BODY_BYTES)
+            and total > max(BODIES_BYTES_MAX, request_bytes_max)
+            and request_bytes_max > 0
+        ):
             raise WireError(503, "too many large requests are in flight; the request was not executed")
         self.body_bytes = total
         return after

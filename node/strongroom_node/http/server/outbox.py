@@ -16,25 +16,25 @@ class Outbox:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._waiting: list[HTTPConnection] = []
-        self._is_alone = False
+        self._pending: list[HTTPConnection] = []
+        self._sends_immediately = False
         self._sent_at = 0.0
 
     def add(self, connection: "HTTPConnection") -> None:
         """Call `connection.flush` now or in the next loop iteration."""
-        if self._is_alone and not self._waiting:
+        if self._sends_immediately and not self._pending:
             # The loop's clock is constant within an iteration, so an equal time may mean a second response in it.
             now = self._loop.time()
             if now != self._sent_at:
                 self._sent_at = now
                 connection.flush()
                 return
-        if not self._waiting:
+        if not self._pending:
             self._loop.call_soon(self._send)
-        self._waiting.append(connection)
+        self._pending.append(connection)
 
     def _send(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        self._is_alone = len(waiting) == 1
-        for connection in waiting:
+        pending, self._pending = self._pending, []
+        self._sends_immediately = len(pending) == 1
+        for connection in pending:
             connection.flush()

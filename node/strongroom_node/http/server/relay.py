@@ -68,25 +68,25 @@ class _ClientEnd(_RelayEnd):
         super().resume_writing()
 
 
-async def relay_connection(connection: "HTTPConnection", arrived: bytes, inner: socket.socket) -> None:
-    """Relay the connection through `inner` until both sides have closed. `arrived` holds the bytes already received."""
-    near, far = _ClientEnd(connection), _RelayEnd()
-    near.other, far.other = far, near
+async def relay_connection(connection: "HTTPConnection", received: bytes, relay_socket: socket.socket) -> None:
+    """Relay the connection through `relay_socket` until both sides have closed. `received` was already read."""
+    client_end, process_end = _ClientEnd(connection), _RelayEnd()
+    client_end.other, process_end.other = process_end, client_end
     connection.deadline = 0.0
     try:
-        await asyncio.get_running_loop().create_unix_connection(lambda: far, sock=inner)
+        await asyncio.get_running_loop().create_unix_connection(lambda: process_end, sock=relay_socket)
         if connection.transport.is_closing():
-            return  # the client has disconnected, and `near` would never be notified
-        far.transport.write(arrived)
-        connection.transport.set_protocol(near)
+            return  # the client has disconnected, and `client_end` would never be notified
+        process_end.transport.write(received)
+        connection.transport.set_protocol(client_end)
         connection.transport.resume_reading()
-        await far.is_done.wait()
+        await process_end.is_done.wait()
         connection.pause_writing()  # start the write timeout for the client to read the rest and close
-        await far.ended.wait()
-        await near.ended.wait()
+        await process_end.ended.wait()
+        await client_end.ended.wait()
     finally:
-        if far.transport is not None:
-            far.transport.abort()
+        if process_end.transport is not None:
+            process_end.transport.abort()
         connection.transport.abort()
         connection.connection_lost(None)
 

@@ -30,34 +30,34 @@ def bind_tcp(host: str, port: int) -> list[socket.socket]:
     hosts = ("0.0.0.0", "::") if host in ("", "::") else (host,)  # noqa: S104 -- as configured
     addresses = [
         (info[0], info[4])
-        for each in hosts
-        for info in socket.getaddrinfo(each, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        for bind_host in hosts
+        for info in socket.getaddrinfo(bind_host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     ]
     for _ in range(_PORT_ATTEMPTS - 1 if port == 0 else 0):
         with contextlib.suppress(OSError):
-            return _bind_each(addresses, port)
-    return _bind_each(addresses, port)
+            return _bind_addresses(addresses, port)
+    return _bind_addresses(addresses, port)
 
 
-def _bind_each(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> list[socket.socket]:
+def _bind_addresses(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> list[socket.socket]:
     """Bind the addresses that this system has, all on the first one's port. Raises OSError."""
     bound: list[socket.socket] = []
-    absent: OSError | None = None
+    last_error: OSError | None = None
     with ExitStack() as undo:
         for family, address in dict.fromkeys(addresses):
             try:
-                opened = socket.create_server((address[0], port, *address[2:]), family=family, backlog=BACKLOG)
+                server_socket = socket.create_server((address[0], port, *address[2:]), family=family, backlog=BACKLOG)
             except OSError as error:
                 label = f"[{address[0]}]:{port}" if family == socket.AF_INET6 else f"{address[0]}:{port}"
-                absent = OSError(error.errno, os.strerror(error.errno or 0), label)
+                last_error = OSError(error.errno, os.strerror(error.errno or 0), label)
                 if error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
-                    raise absent from None
+                    raise last_error from None
                 continue
-            undo.callback(opened.close)
-            bound.append(_set_nonblocking(opened))
-            port = opened.getsockname()[1]
-        if absent is not None and not bound:
-            raise absent
+            undo.callback(server_socket.close)
+            bound.append(_set_nonblocking(server_socket))
+            port = server_socket.getsockname()[1]
+        if last_error is not None and not bound:
+            raise last_error
         undo.pop_all()
     return bound
 

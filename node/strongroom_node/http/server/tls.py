@@ -32,7 +32,7 @@ class ServerContext(ssl.SSLContext):
     """
 
     current: ssl.SSLContext
-    life: tuple[float, float] | None
+    validity: tuple[float, float] | None
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
 
 
@@ -41,7 +41,7 @@ def create_tls_context(settings: TLSSettings) -> ServerContext:
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     _configure_context(context, settings)
     context.current = context
-    context.life = _read_validity(settings.certificate)
+    context.validity = _read_validity(settings.certificate)
     context.sni_callback = _switch_to_current_context
     return context
 
@@ -71,9 +71,9 @@ def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
     unknown = [suite for suite in suites if suite not in SUPPORTED_SUITES and suite not in TLS_13_SUITES]
     if unknown:
         raise TLSInvalid(f"unsupported cipher suite {unknown[0]}")
-    chosen = ":".join(SUPPORTED_SUITES[suite] for suite in suites if suite in SUPPORTED_SUITES)
-    if chosen:
-        context.set_ciphers(chosen)
+    cipher_list = ":".join(SUPPORTED_SUITES[suite] for suite in suites if suite in SUPPORTED_SUITES)
+    if cipher_list:
+        context.set_ciphers(cipher_list)
 
 
 def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:
@@ -88,7 +88,9 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
             raise TLSInvalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
         context.verify_mode = ssl.CERT_REQUIRED
     elif (
-        settings.asks_client_certificate and not request_client_certificate(context) and settings.client_ca is not None
+        settings.requests_client_certificate
+        and not request_client_certificate(context)
+        and settings.client_ca is not None
     ):
         context.verify_mode = ssl.CERT_OPTIONAL
 
@@ -100,10 +102,10 @@ def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     """
     if not isinstance(context, ServerContext):
         raise TypeError("only a context from create_tls_context can reload certificates")
-    fresh = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _configure_context(fresh, settings)
-    context.current = fresh
-    context.life = _read_validity(settings.certificate)
+    new_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    _configure_context(new_context, settings)
+    context.current = new_context
+    context.validity = _read_validity(settings.certificate)
 
 
 def _read_validity(certificate: Path) -> tuple[float, float] | None:

@@ -15,18 +15,18 @@ A slower download of one gigabyte would pin pages of the store for more than a w
 class TransferRate:
     """The progress of a transfer and the deadline for its next bytes. Times are monotonic seconds."""
 
-    __slots__ = ("_moved", "_paused_at", "_started_at", "idle_seconds_max")
+    __slots__ = ("_paused_at", "_started_at", "_transferred_bytes", "idle_seconds_max")
 
     def __init__(self, now: float, idle_seconds_max: float) -> None:
         """Start timing. `idle_seconds_max` limits the time without progress; with 0, only the average speed applies."""
         self._started_at = now
-        self._moved = 0
+        self._transferred_bytes = 0
         self._paused_at: float | None = None
         self.idle_seconds_max = idle_seconds_max
 
     def record_bytes(self, count: int) -> None:
         """Record `count` more transferred bytes."""
-        self._moved += count
+        self._transferred_bytes += count
 
     def pause(self, now: float) -> None:
         """Stop the clock while the transfer waits for this node."""
@@ -43,5 +43,5 @@ class TransferRate:
         """Return the deadline for the next bytes, or 0 while the transfer waits for this node."""
         if self._paused_at is not None:
             return 0.0
-        end = self._started_at + GRACE_SECONDS + self._moved / BYTES_PER_SECOND_MIN
+        end = self._started_at + GRACE_SECONDS + self._transferred_bytes / BYTES_PER_SECOND_MIN
         return min(end, now + self.idle_seconds_max) if self.idle_seconds_max > 0 else end

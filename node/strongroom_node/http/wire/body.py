@@ -33,10 +33,10 @@ class SizedBodyParser:
         """Return the number of bytes received and not yet released."""
         return len(self._data)
 
-    def feed(self, data: bytes, at: int) -> int | None:
-        """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
-        end = at + self._missing
-        chunk = data[at:end]
+    def feed(self, data: bytes, offset: int) -> int | None:
+        """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
+        end = offset + self._missing
+        chunk = data[offset:end]
         self._data += chunk
         self._missing -= len(chunk)
         return None if self._missing else end
@@ -75,30 +75,30 @@ class ChunkedBodyParser:
         """Return the number of bytes received and not yet released."""
         return len(self._data)
 
-    def feed(self, data: bytes, at: int) -> int | None:
-        """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
-        before = len(self._rest) - at
+    def feed(self, data: bytes, offset: int) -> int | None:
+        """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
+        before = len(self._rest) - offset
         if self._rest:
-            data, at, self._rest = self._rest + data[at:], 0, b""
+            data, offset, self._rest = self._rest + data[offset:], 0, b""
         else:
             before = 0
         while True:
             if self._state == "data":
-                chunk = data[at : at + self._chunk_missing]
+                chunk = data[offset : offset + self._chunk_missing]
                 self._data += chunk
                 self._chunk_missing -= len(chunk)
-                at += len(chunk)
+                offset += len(chunk)
                 if self._chunk_missing:
                     return None
                 self._state = "data end"
-            line_end = data.find(b"\r\n", at)
+            line_end = data.find(b"\r\n", offset)
             if line_end < 0:
-                self._buffer_partial_line(data[at:])
+                self._buffer_partial_line(data[offset:])
                 return None
-            is_last = self._parse_line(data[at:line_end])
-            at = line_end + 2
+            is_last = self._parse_line(data[offset:line_end])
+            offset = line_end + 2
             if is_last:
-                return at - before
+                return offset - before
 
     def take_all(self) -> bytes:
         """Return the entire body once it is complete."""

@@ -116,12 +116,12 @@ class RequestHead(msgspec.Struct, eq=False):
 class HeadParser:
     """Parses the request heads of one connection."""
 
-    __slots__ = ("_cached_head", "_headers_max", "_lines", "_parser", "_seen")
+    __slots__ = ("_cached_head", "_callbacks", "_headers_max", "_lines", "_parser")
 
     def __init__(self, headers_max: int) -> None:
         self._headers_max = headers_max
         self._parser: HttpRequestParser | None = None
-        self._seen = _HeadCallbacks()
+        self._callbacks = _HeadCallbacks()
         self._lines = b""
         self._cached_head: RequestHead | None = None
 
@@ -153,12 +153,12 @@ class HeadParser:
             data = first[:-1] + b"1" + data[end:]
         if verb in _UNKNOWN_TO_PARSER:
             data = b"GET" + data[len(verb) :]
-        seen = self._seen
+        callbacks = self._callbacks
         if self._parser is None:
-            seen = self._seen = _HeadCallbacks()
-            self._parser = HttpRequestParser(seen)
-        seen.parser = parser = self._parser
-        seen.headers, seen.target, seen.is_whole = [], b"", False
+            callbacks = self._callbacks = _HeadCallbacks()
+            self._parser = HttpRequestParser(callbacks)
+        callbacks.parser = parser = self._parser
+        callbacks.headers, callbacks.target, callbacks.is_complete = [], b"", False
         is_upgrade = False
         try:
             parser.feed_data(data)
@@ -170,10 +170,10 @@ class HeadParser:
             # The library's message may quote the request, including a token.
             raise WireError(400, _MALFORMED) from None
         finally:
-            self._parser = seen.parser = None  # avoid a reference cycle
-        if not seen.is_whole:
+            self._parser = callbacks.parser = None  # avoid a reference cycle
+        if not callbacks.is_complete:
             raise WireError(400, _MALFORMED)
-        head = _build_head(verb, seen, parser.get_http_version(), self._headers_max)
+        head = _build_head(verb, callbacks, parser.get_http_version(), self._headers_max)
         if head.length == 0 and head.keeps_alive and not is_upgrade:
             self._parser = parser
         return head
@@ -182,13 +182,13 @@ class HeadParser:
 class _HeadCallbacks:
     """Collects the parser's callbacks for one head."""
 
-    __slots__ = ("headers", "is_whole", "keeps_alive", "parser", "target")
+    __slots__ = ("headers", "is_complete", "keeps_alive", "parser", "target")
 
     def __init__(self) -> None:
         self.parser: HttpRequestParser | None = None
         self.headers: list[tuple[str, str]] = []
         self.target = b""
-        self.is_whole = self.keeps_alive = False
+        self.is_complete = self.keeps_alive = False
 
     def on_url(self, url: bytes) -> None:
         """Collect the request target, which may arrive in fragments."""
@@ -209,7 +209,7 @@ class _HeadCallbacks:
 
     def on_headers_complete(self) -> None:
         """Record whether the connection is keep-alive now, because the parser resets that state later."""
-        self.is_whole = True
+        self.is_complete = True
         self.keeps_alive = self.parser is not None and self.parser.should_keep_alive()
 
 
@@ -284,18 +284,18 @@ def _read_body_length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | N
         if codings != ["chunked"]:
             raise WireError(501, "only the chunked transfer coding is supported")
         return None
-    declared = headers.get("Content-Length", "0")
+    content_length = headers.get("Content-Length", "0")
     # int() would also take "+5", "5_0" and digits of other scripts
-    if not declared.isascii() or not declared.isdigit():
+    if not content_length.isascii() or not content_length.isdigit():
         raise WireError(400, _MALFORMED)
-    if len(declared) > _CONTENT_LENGTH_DIGITS_MAX:
+    if len(content_length) > _CONTENT_LENGTH_DIGITS_MAX:
         raise WireError(413, "http: request body too large")
-    return int(declared)
+    return int(content_length)
 
 
-def _build_head(verb: bytes, seen: _HeadCallbacks, version: str, headers_max: int) -> RequestHead:
-    headers = _build_headers(seen.headers, headers_max)
-    target = seen.target.decode()
+def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_max: int) -> RequestHead:
+    headers = _build_headers(callbacks.headers, headers_max)
+    target = callbacks.target.decode()
     if not target.startswith("/"):
         _require_target(verb, target)
         if (authority := _AUTHORITY.match(target)) is not None:
@@ -306,7 +306,7 @@ def _build_head(verb: bytes, seen: _HeadCallbacks, version: str, headers_max: in
     if is_11 and "Host" not in headers:
         raise WireError(400, _MALFORMED)
     length = _read_body_length(headers, is_11=is_11)
-    head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_11 and seen.keeps_alive)
+    head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_11 and callbacks.keeps_alive)
     head.knows_chunks = is_11
     if (expectation := headers.get("Expect")) is not None and is_11:
         if expectation.lower() != "100-continue":

@@ -16,51 +16,51 @@ class MessageReader:
     """The receive buffer of one connection and the message being parsed from it."""
 
     __slots__ = (
-        "_at",
         "_buffer",
+        "_current_head",
+        "_offset",
         "_parser",
-        "_reading",
+        "awaits_continue",
         "body",
-        "has_begun",
+        "body_bytes",
+        "buffered_bytes",
+        "has_partial_head",
         "head",
-        "kept",
-        "waiting",
-        "wants_invitation",
     )
 
     def __init__(self) -> None:
         self._parser = HeadParser(HEADERS_MAX)
         self._buffer = b""
-        self._at = 0
-        self.waiting = 0
+        self._offset = 0
+        self.buffered_bytes = 0
         """Number of buffered bytes that have not been consumed."""
-        self._reading: SizedBodyParser | ChunkedBodyParser = SizedBodyParser(0)
+        self._current_head: SizedBodyParser | ChunkedBodyParser = SizedBodyParser(0)
         self.head: RequestHead | None = None
         """The head of the message whose body is being received."""
         self.body: bytes | None = b""
         """The body of the latest message. None for an upload, which is consumed through `feed_body`."""
-        self.kept = 0
+        self.body_bytes = 0
         """Number of bytes received of the current body."""
-        self.has_begun = False
+        self.has_partial_head = False
         """After `read_message` returned None: whether part of a head, or an empty line before one, has arrived."""
-        self.wants_invitation = False
+        self.awaits_continue = False
         """Whether the client is waiting for `100 Continue` and has not started sending the body."""
 
     def add(self, data: bytes) -> None:
         """Append received bytes to the buffer."""
-        self._buffer = self._buffer[self._at :] + data if self.waiting else data
-        self._at, self.waiting = 0, len(self._buffer)
+        self._buffer = self._buffer[self._offset :] + data if self.buffered_bytes else data
+        self._offset, self.buffered_bytes = 0, len(self._buffer)
 
     def clear(self) -> bytes:
         """Reset the buffer and return the unconsumed bytes."""
-        rest, self._buffer, self._at = self._buffer[self._at :], b"", 0
-        self.head, self.kept, self.waiting = None, 0, 0
+        rest, self._buffer, self._offset = self._buffer[self._offset :], b"", 0
+        self.head, self.body_bytes, self.buffered_bytes = None, 0, 0
         return rest
 
     def read_message(self, head_bytes_max: int, body_bytes_max: int) -> RequestHead | None:
         """Return the next message's head once the message is complete or is an upload. Its body is in `body`.
 
-        Return None if more data is needed or, when `waiting` is nonzero, to yield to other connections. Raises
+        Return None if more data is needed or, when `buffered_bytes` is nonzero, to yield to other connections. Raises
         WireError for a malformed or oversized message, after which the start of the next message is unknown.
         """
         head = self.head
@@ -74,54 +74,54 @@ class MessageReader:
             if is_upload(head):
                 self.body = None
                 return head
-            if head.length is not None and head.length <= self.waiting and not head.length > body_bytes_max > 0:
+            if head.length is not None and head.length <= self.buffered_bytes and not head.length > body_bytes_max > 0:
                 self.body = self._take_bytes(head.length)  # most bodies arrive with their head, and need no parser
                 return head
             self.head = head
-            self._reading = _create_body_parser(head, body_bytes_max)
-            self.wants_invitation = head.expects_continue and not self.waiting
-        if not self.feed_body(self._reading, is_chunked=head.length is None):
-            self.kept = self._reading.size
+            self._current_head = _create_body_parser(head, body_bytes_max)
+            self.awaits_continue = head.expects_continue and not self.buffered_bytes
+        if not self.feed_body(self._current_head, is_chunked=head.length is None):
+            self.body_bytes = self._current_head.size
             return None
-        self.body = self._reading.take_all()
-        self.head, self.kept = None, 0
+        self.body = self._current_head.take_all()
+        self.head, self.body_bytes = None, 0
         return head
 
     def feed_body(self, body: SizedBodyParser | ChunkedBodyParser | IncomingUpload, *, is_chunked: bool) -> bool:
         """Feed buffered bytes to a body, up to the limit for one turn. Return whether the body is complete."""
-        buffer, at = self._buffer, self._at
-        stop = at + _CHUNKED_BYTES_PER_ITERATION
+        buffer, offset = self._buffer, self._offset
+        stop = offset + _CHUNKED_BYTES_PER_ITERATION
         if is_chunked and stop < len(buffer):
-            end = body.feed(buffer[at:stop], 0)
-            self._at = stop if end is None else at + end
+            end = body.feed(buffer[offset:stop], 0)
+            self._offset = stop if end is None else offset + end
         else:
-            end = body.feed(buffer, at)
-            self._at = len(buffer) if end is None else end
-        self.waiting = len(buffer) - self._at
+            end = body.feed(buffer, offset)
+            self._offset = len(buffer) if end is None else end
+        self.buffered_bytes = len(buffer) - self._offset
         return end is not None
 
     def _take_bytes(self, count: int) -> bytes:
-        start = self._at
-        self._at += count
-        self.waiting -= count
-        return self._buffer[start : self._at]
+        start = self._offset
+        self._offset += count
+        self.buffered_bytes -= count
+        return self._buffer[start : self._offset]
 
     def _read_head(self, bytes_max: int) -> RequestHead | None:
-        buffer, start = self._buffer, self._at
-        at = start
-        if buffer.startswith(b"\r\n", at):  # RFC 9112, section 2.2: an empty line before a request is ignored
-            at = self._at = at + 2
-            self.waiting -= 2
-        end = buffer.find(HEAD_END, at, at + bytes_max)
+        buffer, start = self._buffer, self._offset
+        offset = start
+        if buffer.startswith(b"\r\n", offset):  # RFC 9112, section 2.2: an empty line before a request is ignored
+            offset = self._offset = offset + 2
+            self.buffered_bytes -= 2
+        end = buffer.find(HEAD_END, offset, offset + bytes_max)
         if end < 0:
-            if len(buffer) - at >= bytes_max:
+            if len(buffer) - offset >= bytes_max:
                 raise WireError(431, "request head is too large")
-            check_incomplete_head(buffer, at)
-            self.has_begun = len(buffer) > start
+            check_incomplete_head(buffer, offset)
+            self.has_partial_head = len(buffer) > start
             return None
         end += len(HEAD_END)
-        self._at, self.waiting = end, len(buffer) - end
-        return self._parser.parse(buffer if end - at == len(buffer) else buffer[at:end])
+        self._offset, self.buffered_bytes = end, len(buffer) - end
+        return self._parser.parse(buffer if end - offset == len(buffer) else buffer[offset:end])
 
 
 def _create_body_parser(head: RequestHead, bytes_max: int) -> SizedBodyParser | ChunkedBodyParser:

@@ -132,10 +132,10 @@ class DatabaseBackend(ClusterComponents):
 
     async def on_became_active(self) -> None:
         """Create certificates if there are none, and record this node in the roster."""
-        await self.authority.maintain(self._list_node_records())
+        await self.ca_store.maintain(self._list_node_records())
         self._certificate.renew()
         self.roster.reset_echo_times()
-        await self.roster.store_record(self.node_id, self.authority.add_trust_report(self._own))
+        await self.roster.store_record(self.node_id, self.ca_store.add_trust_report(self._own_record))
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node took over."""
@@ -167,8 +167,8 @@ class DatabaseBackend(ClusterComponents):
 
     async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Send the next root key to the other nodes, and return the records to commit with it."""
-        await self.succession.distribute(root_key)
-        return self.authority.build_rotated_record()
+        await self.root_key_distributor.distribute(root_key)
+        return self.ca_store.build_rotated_record()
 
     # --- background loops
 
@@ -176,7 +176,7 @@ class DatabaseBackend(ClusterComponents):
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
         return {
             "cluster": self._run_member_maintenance,
-            "succession": self.succession.run,
+            "succession": self.root_key_distributor.run,
             "readiness": self._readiness.run,
         }
 
@@ -204,10 +204,10 @@ class DatabaseBackend(ClusterComponents):
                 self._certificate.renew()
                 self.log.addresses = self._list_addresses()
                 self.log.peer_addresses = self.list_standbys().addresses.values()
-                echo = self.authority.add_trust_report(self._own)
+                echo = self.ca_store.add_trust_report(self._own_record)
                 if self.log.is_active:
                     await self.roster.store_record(self.node_id, echo)
-                    await self.authority.maintain(self._list_node_records())
+                    await self.ca_store.maintain(self._list_node_records())
                 else:
                     await self.gateway.send(ECHO, encode_echo(echo, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
@@ -246,7 +246,7 @@ class DatabaseBackend(ClusterComponents):
     def _after_apply(self, _index: int) -> None:
         """React to applied entries, which may contain new keys or the initialization."""
         barrier = self.store.barrier
-        self.succession.refresh()
+        self.root_key_distributor.refresh()
         if not self._certificate.is_issued and not barrier.is_sealed:
             with suppress(OSError):  # the echo loop retries, and logs the error
                 self._certificate.renew()  # the first CA may have arrived
@@ -259,7 +259,7 @@ class DatabaseBackend(ClusterComponents):
     def _on_state_replaced(self) -> None:
         """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
         self._certificate.invalidate()
-        self.succession.on_store_replaced()
+        self.root_key_distributor.on_store_replaced()
         self._core.on_state_replaced()
 
     def _lock_out(self, reason: str) -> None:
@@ -286,8 +286,8 @@ class DatabaseBackend(ClusterComponents):
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
         if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
-            return ForwardedResponse({}, self._own.cluster_address.encode())
-        return await self.succession.handle_message(request)
+            return ForwardedResponse({}, self._own_record.cluster_address.encode())
+        return await self.root_key_distributor.handle_message(request)
 
     # --- status
 

@@ -23,7 +23,7 @@ def build_hooks(core: "Core", gateway_hooks: GatewayHooks) -> CoreHooks:
     components = core.components
     return CoreHooks(
         gateway=gateway_hooks,
-        seal_facts=core.seal_manager.key_store,
+        seal_info=core.seal_manager.key_store,
         origin=partial(status.build_snapshot_origin, components, core.seal_manager),
         observer=lambda: components.metrics,
         now=core.now,

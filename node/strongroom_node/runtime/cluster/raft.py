@@ -81,8 +81,8 @@ class RaftBackend(RaftCluster):
 
         Raises Unavailable if too few members are reachable; the root key is then not replaced.
         """
-        await self.succession.distribute(root_key)
-        return self.authority.build_rotated_record()
+        await self.root_key_distributor.distribute(root_key)
+        return self.ca_store.build_rotated_record()
 
     def add_change_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the membership may have changed or the full state may have been replaced."""

@@ -22,11 +22,11 @@ class Finding:
     repair: str = ""
 
 
-def warning(about: str, text: str, repair: str = "") -> Finding:
+def warning(component: str, text: str, repair: str = "") -> Finding:
     """Create a finding for a problem that does not prevent startup but may matter later."""
-    return Finding(about, FindingStatus.WARNING, text, repair)
+    return Finding(component, FindingStatus.WARNING, text, repair)
 
 
-def failure(about: str, text: str, repair: str) -> Finding:
+def failure(component: str, text: str, repair: str) -> Finding:
     """Create a finding for a problem that prevents the server from starting or from being usable."""
-    return Finding(about, FindingStatus.FAILURE, text, repair)
+    return Finding(component, FindingStatus.FAILURE, text, repair)

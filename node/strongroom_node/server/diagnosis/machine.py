@@ -19,13 +19,15 @@ from strongroom_storage.memory_file import check_memory_files
 FILES_MIN: Final = 4096
 """Each client uses one descriptor. This is several times what 1,000 clients and the node itself need."""
 
-_REMOTE: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "glusterfs", "nfs", "nfs4", "smb3"})
+_NETWORK_FILE_SYSTEMS: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "glusterfs", "nfs", "nfs4", "smb3"})
 """Network file systems, where memory-mapped data may change or vanish under a running server."""
 
-_OF_THE_DISK: Final = "lost+found"
+_LOST_AND_FOUND: Final = "lost+found"
 """A root-owned directory at the top of a dedicated file system; the ownership check skips it."""
 
-_OWN: Final = "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {folder}"
+_OWNERSHIP_REPAIR: Final = (
+    "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {folder}"
+)
 
 _MOUNTS: Final = Path("/proc/self/mountinfo")
 
@@ -51,20 +53,20 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
 
 def check_storage(config: ServerConfig) -> Iterator[Finding]:
     """Check the data directory, or the directory in which it would be created."""
-    folder = get_storage_directory(config)
-    if folder is None:
+    directory = get_storage_directory(config)
+    if directory is None:
         return
-    ancestor = find_existing_ancestor(folder)
-    if fault := check_directory(folder) or check_ownership(folder):
+    ancestor = find_existing_ancestor(directory)
+    if fault := check_directory(directory) or check_ownership(directory):
         yield fault
         return
-    if folder.is_dir() and (owner := folder.stat().st_uid) != os.geteuid():
-        text = f"{folder} belongs to user {owner}, and this command is run by {os.geteuid()}"
+    if directory.is_dir() and (owner := directory.stat().st_uid) != os.geteuid():
+        text = f"{directory} belongs to user {owner}, and this command is run by {os.geteuid()}"
         yield warning("storage", text, "Run it as the user of the server: other users have different permissions.")
     raft = None if config.storage is None else config.storage.raft
     if raft is not None and raft.node_id:
         try:
-            require_own_data(folder, raft.node_id)
+            require_own_data(directory, raft.node_id)
         except ConfigInvalid as error:
             yield failure("storage", str(error), "See whether this is the configuration of another machine.")
     disk = shutil.disk_usage(ancestor)
@@ -72,7 +74,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         text = f"only {disk.free >> 20} MiB are free at {ancestor}, so writes will soon be rejected"
         yield failure("storage", text, "Free disk space, or use a larger disk.")
     kind = find_file_system_type(ancestor.resolve(), _MOUNTS.read_text(errors="replace"))
-    if kind in _REMOTE:
+    if kind in _NETWORK_FILE_SYSTEMS:
         text = f"{ancestor} is on another machine's disk ({kind}), where the store can become corrupt"
         yield failure("storage", text, "Use a local disk. The cluster replicates the data.")
     elif kind in {"tmpfs", "ramfs"}:
@@ -82,37 +84,39 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
 
 def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
     """Check the directories of the server log and the audit devices."""
-    folders = [Path(folder) for folder in config.audit_file_dirs]
+    directories = [Path(directory) for directory in config.audit_file_dirs]
     if config.log_file:
-        folders.append(Path(config.log_file if config.log_file.endswith("/") else Path(config.log_file).parent))
-    for folder in folders:
-        text = "" if folder.is_dir() else f"{folder} does not exist"
-        if not text and not os.access(folder, os.W_OK | os.X_OK):
-            text = f"{folder} cannot be written by this user"
+        directories.append(Path(config.log_file if config.log_file.endswith("/") else Path(config.log_file).parent))
+    for directory in directories:
+        text = "" if directory.is_dir() else f"{directory} does not exist"
+        if not text and not os.access(directory, os.W_OK | os.X_OK):
+            text = f"{directory} cannot be written by this user"
         if text:
-            yield failure("log", text, f"install -d -m 0750 -o USER_OF_THE_SERVER {folder}")
+            yield failure("log", text, f"install -d -m 0750 -o USER_OF_THE_SERVER {directory}")
 
 
-def check_directory(folder: Path) -> Finding | None:
+def check_directory(directory: Path) -> Finding | None:
     """Return a failure if a directory can be neither used nor created, otherwise None."""
-    ancestor = find_existing_ancestor(folder)
+    ancestor = find_existing_ancestor(directory)
     if not ancestor.is_dir():
         return failure("storage", f"{ancestor} is a file, not a directory", "Set another path, or move the file.")
     if not os.access(ancestor, os.W_OK | os.X_OK):
         text = f"{ancestor} cannot be written by this user"
-        repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {folder}"
-        return failure("storage", text, _OWN.format(folder=folder) if folder.exists() else repair)
+        repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {directory}"
+        return failure("storage", text, _OWNERSHIP_REPAIR.format(folder=directory) if directory.exists() else repair)
     return None
 
 
 def check_ownership(
-    folder: Path, may_read: Callable[[Path], bool] = lambda path: os.access(path, os.R_OK)
+    directory: Path, may_read: Callable[[Path], bool] = lambda path: os.access(path, os.R_OK)
 ) -> Finding | None:
     """Return a failure for the first unreadable path in a directory, such as one left by a server run as root."""
-    for parent, folders, files in os.walk(folder):
-        for path in (Path(parent, name) for name in (*folders, *files) if name != _OF_THE_DISK):
+    for parent, directories, files in os.walk(directory):
+        for path in (Path(parent, name) for name in (*directories, *files) if name != _LOST_AND_FOUND):
             if not may_read(path) and path.exists():  # a running server removes files
-                return failure("storage", f"{path} cannot be read by this user", _OWN.format(folder=folder))
+                return failure(
+                    "storage", f"{path} cannot be read by this user", _OWNERSHIP_REPAIR.format(folder=directory)
+                )
     return None
 
 

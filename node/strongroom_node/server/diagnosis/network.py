@@ -24,16 +24,16 @@ from strongroom_node.storages.membership import extract_dial_address
 VALIDITY_DAYS_MIN: Final = 30
 """A certificate that expires within this many days should be renewed, as most CAs also recommend."""
 
-_ALONE: Final = frozenset({"file", "inmem"})
+_STANDALONE_TYPES: Final = frozenset({"file", "inmem"})
 
 
 def check_listeners(config: ServerConfig) -> Iterator[Finding]:
     """Check that each TCP listener can bind its addresses and has a usable certificate."""
-    is_alone = config.storage is None or config.storage.type in _ALONE
+    is_standalone = config.storage is None or config.storage.type in _STANDALONE_TYPES
     for listener in config.listeners:
         if listener.type != "tcp":
             continue
-        for address in (listener.address, *(() if is_alone else (listener.cluster_address,))):
+        for address in (listener.address, *(() if is_standalone else (listener.cluster_address,))):
             yield from _check_bind(address)
         is_absent = (
             listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
@@ -43,43 +43,43 @@ def check_listeners(config: ServerConfig) -> Iterator[Finding]:
 
 
 def _check_bind(address: str) -> Iterator[Finding]:
-    about, (host, port) = f"listener {address}", split_address(address)
+    component, (host, port) = f"listener {address}", split_address(address)
     try:
         for bound in bind_tcp(host, port):
             bound.close()
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             repair = f"Nothing, if this server is running now. Else see who it is: ss -ltnp 'sport = :{port}'"
-            yield warning(about, "the address is already in use", repair)
+            yield warning(component, "the address is already in use", repair)
         else:
             text = f"nothing can listen there: {error.strerror}"
-            yield failure(about, text, "Use a local address, and a port that the server's user may bind.")
+            yield failure(component, text, "Use a local address, and a port that the server's user may bind.")
 
 
 def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[Finding]:
-    about = f"listener {listener.address}"
+    component = f"listener {listener.address}"
     settings = build_listener_settings(listener, 0.0).tls
     try:
         if settings is not None:
             create_tls_context(settings)
         certificate = x509.load_pem_x509_certificates(Path(listener.tls_cert_file).read_bytes())[0]
     except (TLSInvalid, OSError, ValueError) as error:
-        yield failure(about, str(error), "Put the right files there, readable by the user of the server.")
+        yield failure(component, str(error), "Put the right files there, readable by the user of the server.")
         return
     now, not_after = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
     renew = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
         renew = "Start the server and unseal it: it requests a new one automatically."
     if not_after <= now:
-        yield failure(about, f"its certificate expired on {not_after:%Y-%m-%d}, so that no client connects", renew)
+        yield failure(component, f"its certificate expired on {not_after:%Y-%m-%d}, so that no client connects", renew)
     elif certificate.not_valid_before_utc > now:
         text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
-        yield failure(about, text, "Check the clock of this machine: timedatectl")
+        yield failure(component, text, "Check the clock of this machine: timedatectl")
     elif not_after <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
-        yield warning(about, f"its certificate expires on {not_after:%Y-%m-%d}", renew)
+        yield warning(component, f"its certificate expires on {not_after:%Y-%m-%d}", renew)
     if public_host and not is_valid_for_host(certificate, public_host):
         text = f"its certificate does not name {public_host}, where api_addr sends clients"
-        yield warning(about, text, "Issue a certificate for that name, or change api_addr.")
+        yield warning(component, text, "Issue a certificate for that name, or change api_addr.")
 
 
 def is_valid_for_host(certificate: x509.Certificate, host: str) -> bool:
@@ -91,8 +91,8 @@ def is_valid_for_host(certificate: x509.Certificate, host: str) -> bool:
     try:
         return ip_address(host) in names.get_values_for_type(x509.IPAddress)
     except ValueError:
-        known = {name.lower() for name in names.get_values_for_type(x509.DNSName)}
-        return not known.isdisjoint({host.lower(), "*." + host.lower().partition(".")[2]})
+        dns_names = {name.lower() for name in names.get_values_for_type(x509.DNSName)}
+        return not dns_names.isdisjoint({host.lower(), "*." + host.lower().partition(".")[2]})
 
 
 def _parse_host(address: str) -> str:
@@ -107,17 +107,17 @@ def _parse_host(address: str) -> str:
 
 def check_addresses(config: ServerConfig) -> Iterator[Finding]:
     """Check `api_addr` and `cluster_addr`, which are advertised to other nodes and redirected clients."""
-    is_alone = config.storage is None or config.storage.type in _ALONE
+    is_standalone = config.storage is None or config.storage.type in _STANDALONE_TYPES
     has_tls = any(listener.type == "tcp" and not listener.tls_disable for listener in config.listeners)
     for name, address in (("api_addr", config.api_addr), ("cluster_addr", config.cluster_addr)):
-        if is_alone and not address:
+        if is_standalone and not address:
             continue
         repair = f"Set {name} to the address at which other machines reach this node."
         if not address:
             yield warning("address", f"{name} is not set, and other nodes cannot guess it", repair)
         elif _parse_host(address) in WILDCARDS:
             yield warning("address", f"{name} is {address}, which is no address that anybody can call", repair)
-    if not is_alone:
+    if not is_standalone:
         yield from _check_cluster_port(config)
     if config.api_addr.startswith("http://") and has_tls:
         yield warning("address", "api_addr begins with http, and the listener has TLS", "Change the scheme to https.")
@@ -132,16 +132,17 @@ def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
     if first is None or not _parse_host(config.cluster_addr):
         return
     host, port = split_address(first.cluster_address)
-    named = int(extract_dial_address(config.cluster_addr).rpartition(":")[2])
+    advertised_port = int(extract_dial_address(config.cluster_addr).rpartition(":")[2])
     api_ports = {listener.port for listener in config.listeners if listener.type == "tcp"}
     if port == first.port and host == first.host:
         text = f"the listener's cluster_address is its API address, {first.address}"
         yield failure("address", text, f"Remove cluster_address, or give it another port, such as {port + 1}.")
-    elif named != port and named in api_ports:
-        text = f"cluster_addr names port {named}, which is the API port; the cluster port is {port}"
+    elif advertised_port != port and advertised_port in api_ports:
+        text = f"cluster_addr names port {advertised_port}, which is the API port; the cluster port is {port}"
         address = extract_dial_address(config.cluster_addr).rpartition(":")[0]
         yield warning("address", text, f'Set cluster_addr = "https://{address}:{port}".')
-    elif named != port:
-        text = f"cluster_addr sends other nodes to port {named}, and this node awaits them at {port}"
-        repair = f'Unless something forwards the one to the other: cluster_address = "{host}:{named}" in the listener.'
+    elif advertised_port != port:
+        text = f"cluster_addr sends other nodes to port {advertised_port}, and this node awaits them at {port}"
+        setting = f'cluster_address = "{host}:{advertised_port}"'
+        repair = f"Unless something forwards the one to the other: {setting} in the listener."
         yield warning("address", text, repair)

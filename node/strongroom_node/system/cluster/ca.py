@@ -17,19 +17,23 @@ if TYPE_CHECKING:
 async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
     """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
     cluster = require_raft_cluster(engine)
-    authorities = cluster.authority.all
+    authorities = cluster.ca_store.all
     latest = authorities[-1].name
     descriptions = [
-        {"name": each.name, "made": format_micros(micros(each.made)), "signs": each is find_signing_ca(authorities)}
+        {
+            "name": each.name,
+            "made": format_micros(micros(each.created_at)),
+            "signs": each is find_signing_ca(authorities),
+        }
         for each in authorities
     ]
-    waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).shows != latest]
+    waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).issuing_ca != latest]
     return Response(data={"authorities": descriptions, "waiting_for": waiting})
 
 
 async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:
     """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
-    await require_raft_cluster(engine).authority.replace()
+    await require_raft_cluster(engine).ca_store.replace()
 
 
 PATHS = (

@@ -75,7 +75,7 @@ class UsageQuery:
         if not 0 < seconds <= seconds_max:
             raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
         coverage = await usage.process.flush_cluster()
-        self.began = coverage.began and max(coverage.began, usage.get_erase_time())
+        self.began = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
         self.since = self.engine.components.now() - seconds
         if not self.began:
             self.warnings.append("Counting has not begun on all nodes, so requests may be missing.")

@@ -66,9 +66,14 @@ async def read_status(node, name="daily"):
 def test_next_start_follows_the_interval_or_the_retry_delay():
     schedule = SnapshotSchedule(interval=3600)
     assert compute_next_start(schedule, ScheduleStatus(), 1000.0) == 1000.0
-    assert compute_next_start(schedule, ScheduleStatus(tried=500.0, started=500.0), 1000.0) == 4100.0
-    assert compute_next_start(schedule, ScheduleStatus(tried=500.0, errors=3), 1000.0) == 500.0 + module.RETRY_SECONDS
-    assert compute_next_start(SnapshotSchedule(interval=60), ScheduleStatus(tried=500.0, errors=3), 1000.0) == 560.0
+    assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started=500.0), 1000.0) == 4100.0
+    assert (
+        compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, errors=3), 1000.0)
+        == 500.0 + module.RETRY_SECONDS
+    )
+    assert (
+        compute_next_start(SnapshotSchedule(interval=60), ScheduleStatus(attempted_at=500.0, errors=3), 1000.0) == 560.0
+    )
 
 
 async def test_scheduler_takes_a_snapshot_only_when_it_is_due(node):
@@ -220,12 +225,12 @@ async def test_cancelled_snapshot_leaves_no_file(node):
 
 async def test_consecutive_errors_are_counted_and_reset_by_a_success(node, monkeypatch):
     await configure(node)
-    resolve = node.auto._folders.resolve
+    resolve = node.auto._directories.resolve
 
     def raise_io_error(_prefix):
         raise OSError("disk gone")
 
-    monkeypatch.setattr(node.auto._folders, "resolve", raise_io_error)
+    monkeypatch.setattr(node.auto._directories, "resolve", raise_io_error)
     for _ in range(2):
         await node.auto.take_snapshot("daily")
     snapshot_status = await read_status(node)
@@ -234,7 +239,7 @@ async def test_consecutive_errors_are_counted_and_reset_by_a_success(node, monke
         snapshot_status["last_snapshot_error"],
         snapshot_status["last_snapshot_url"],
     ) == (2, "disk gone", "")
-    monkeypatch.setattr(node.auto._folders, "resolve", resolve)
+    monkeypatch.setattr(node.auto._directories, "resolve", resolve)
     await node.auto.take_snapshot("daily")
     snapshot_status = await read_status(node)
     assert (snapshot_status["consecutive_errors"], snapshot_status["last_snapshot_error"]) == (0, "")

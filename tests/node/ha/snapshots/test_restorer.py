@@ -213,12 +213,12 @@ async def test_standby_redirects_a_restore_to_the_active_node(node, archive, mon
 
 async def test_restore_continues_when_its_caller_is_cancelled(node, archive):
     request_task = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive)))
-    while node.cluster.restorer._running is None:
+    while node.cluster.restorer._restore_task is None:
         await asyncio.sleep(0)
     request_task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await request_task
-    await node.cluster.restorer._running
+    await node.cluster.restorer._restore_task
     assert await node.get("k") == "saved"
 
 
@@ -237,7 +237,7 @@ async def test_sealing_aborts_a_restore(node, archive, stage, monkeypatch):
 
         monkeypatch.setattr(restoring, "StageDraft", BlockingDraft)
     request_task = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive, gate=gate, step=1000)))
-    while not node.cluster.restorer.is_busy or (stage == "unpack" and node.cluster.restorer._running is None):
+    while not node.cluster.restorer.is_busy or (stage == "unpack" and node.cluster.restorer._restore_task is None):
         await asyncio.sleep(0)
     await node.core.seal_manager.seal()
     gate.set()

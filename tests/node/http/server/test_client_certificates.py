@@ -46,7 +46,7 @@ def build_client_options(issued=None, version=ssl.TLSVersion.TLSv1_3):
 async def test_client_certificate_is_optional_and_any_issuer_is_accepted(tls, is_requested, version):
     """The auth method decides whether to trust it."""
     certificate = trustme.CA().create_child_ca().issue_cert("client.example")
-    async with edge(tls=replace(tls, asks_client_certificate=is_requested)) as node:
+    async with edge(tls=replace(tls, requests_client_certificate=is_requested)) as node:
         assert await (await node.connect(**build_client_options())).is_alive()
         for _ in range(2):
             client = await node.connect(**build_client_options(certificate, version))

@@ -80,4 +80,4 @@ def test_relayed_request_includes_its_body(body, framing):
     head = local_reader.read_message(1000, 1000)
     remote_reader.add(serialize_request(head, local_reader.body))
     assert remote_reader.read_message(1000, 1000).method == "GET"
-    assert (remote_reader.body, remote_reader.waiting) == (body, 0)
+    assert (remote_reader.body, remote_reader.buffered_bytes) == (body, 0)

@@ -176,7 +176,7 @@ async def test_pem_files_may_have_any_line_endings(tmp_path, ca, line_end):
     for file in tmp_path.iterdir():
         file.write_bytes((b"comment\n" + file.read_bytes()).replace(b"\n", line_end))
     tls = build_settings(tmp_path, client_ca=tmp_path / "ca.pem", requires_client_certificate=True)
-    assert create_tls_context(tls).life is not None
+    assert create_tls_context(tls).validity is not None
     async with edge(tls=tls) as node:
         _, is_served = await connect_and_probe(node, ca, certificate=ca.issue_cert("client"))
     assert is_served

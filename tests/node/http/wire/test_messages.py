@@ -36,26 +36,26 @@ def test_any_segmentation_gives_the_same_messages(cuts):
         parsed += read_all(messages)
         offset = cut
     assert parsed == [("LIST", b""), ("POST", b"GET / HTTP/1.1\r\n\r\n"), ("POST", b"abcd"), ("GET", b"")]
-    assert messages.waiting == messages.kept == 0
+    assert messages.buffered_bytes == messages.body_bytes == 0
 
 
 def test_reader_exposes_the_state_of_an_incomplete_message():
     messages = MessageReader()
     assert messages.read_message(1000, 1000) is None
-    assert not messages.has_begun
+    assert not messages.has_partial_head
     messages.add(b"\r\n")
     assert messages.read_message(1000, 1000) is None
-    assert messages.has_begun
+    assert messages.has_partial_head
     messages.add(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n")
     assert messages.read_message(1000, 1000) is None
-    assert messages.wants_invitation
-    assert (messages.head.method, messages.kept) == ("POST", 0)
+    assert messages.awaits_continue
+    assert (messages.head.method, messages.body_bytes) == ("POST", 0)
     messages.add(b"abc")
     assert messages.read_message(1000, 1000) is None
-    assert messages.kept == 3
+    assert messages.body_bytes == 3
     messages.add(b"dGET")
     assert read_all(messages) == [("POST", b"abcd")]
-    assert (messages.head, messages.kept, messages.clear(), messages.waiting) == (None, 0, b"GET", 0)
+    assert (messages.head, messages.body_bytes, messages.clear(), messages.buffered_bytes) == (None, 0, b"GET", 0)
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_body_of_tiny_chunks_is_read_in_several_steps():
     messages.add(CHUNKED + b"1\r\nx\r\n" * 10_000 + b"0\r\n\r\n")
     step_count = 1
     while messages.read_message(1000, 20_000) is None:
-        assert messages.waiting
+        assert messages.buffered_bytes
         step_count += 1
     assert messages.body == b"x" * 10_000
     assert step_count > 4
@@ -93,7 +93,7 @@ def test_upload_head_is_returned_before_its_body():
     messages.add(b"PUT /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nab")
     assert messages.read_message(1000, 1).length == 5
     assert messages.body is None
-    assert messages.waiting == 2
+    assert messages.buffered_bytes == 2
 
 
 def test_request_that_arrives_byte_by_byte_is_not_rejected():
