@@ -49,7 +49,11 @@ def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
         return templates
     shared = tuple(sorted(destination for destination, names in fields.items() if destination and len(names) == 1))
     return [
-        replace(loaded_template, template=loaded_template.template.share_certificates(shared), certificate_destinations=shared)
+        replace(
+            loaded_template,
+            template=loaded_template.template.share_certificates(shared),
+            certificate_destinations=shared,
+        )
         if loaded_template.config.destination in shared
         else loaded_template
         for loaded_template in templates
