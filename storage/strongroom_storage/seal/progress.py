@@ -19,8 +19,9 @@ NO_NONCE: Final = ""
 class ShareCollector:
     """The shares submitted so far. The repr omits them.
 
-    Anyone can forge a share, and only a complete set reveals a wrong one. Shares submitted with a token (`is_vouched`)
-    are therefore tracked separately, so that unauthenticated clients cannot stop them from forming a complete set.
+    Anyone can forge a share, and only a complete set reveals a wrong one. Shares submitted with a token
+    (`is_authenticated`) are therefore tracked separately, so that unauthenticated clients cannot stop them from forming
+    a complete set.
     """
 
     __slots__ = ("_authenticated", "_shares")
