@@ -13,7 +13,7 @@ from strongroom_cluster.snapshots.staging import BUILT, StageDraft
 
 
 def create_draft(store, records) -> StageDraft:
-    draft = StageDraft(store.restoration.folder, BUILT)
+    draft = StageDraft(store.restoration.directory, BUILT)
     draft.append(records)
     draft.finish()
     return draft

@@ -320,13 +320,13 @@ async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch)
 
 async def test_duties_restart_after_a_restore(node, archive):
     start_indexes = []
-    begin = node.core.activity._begin
+    begin = node.core.activity._on_start
 
     async def record_start():
         start_indexes.append(node.store.applied_index)
         await begin()
 
-    node.core.activity._begin = record_start
+    node.core.activity._on_start = record_start
     await node.request("update", SNAPSHOT, upload=Body(archive))
     async with asyncio.timeout(60):
         while not (start_indexes and node.core.activity.is_on_duty):
