@@ -27,6 +27,7 @@ PROTECTED = (
     "core/backup/",
     "token/batch-key",
     "token/salt",
+    "token/vault-batch-keys",
 )
 """Key material that is never exposed. With it, a caller with read access could forge tokens or join the cluster."""
 

@@ -71,6 +71,7 @@ async def test_raw_reads_entries_but_no_key_material():
             "core/audit/devices",
             "token/batch-key",
             "token/salt",
+            "token/vault-batch-keys",
         ):
             error = await node.expect_error("read", f"sys/raw/{path}")
             assert error.messages == (f'cannot access "{path}"',)
