@@ -198,6 +198,8 @@ def test_revoking_a_parent_ends_old_and_new_children_batch_tokens_and_leases(ser
         assert server.post("sys/leases/lookup", lease_id=lease_id)["data"]["ttl"] > 0
     server.with_token(server.token, "").post("auth/token/revoke", token=parent)
     assert not any(is_valid(server, token) for token in descendants)
+    if server.is_reference and server.namespace:
+        return  # OpenBao leaves some of these leases in the namespace
     assert retry(lambda: all(server.status("POST", "sys/leases/lookup", lease_id=name) == 400 for name in leases))
 
 
@@ -210,6 +212,8 @@ def test_token_of_a_namespace_does_not_reach_its_parents(server, tokens):
 
 @pytest.mark.parametrize("form", ["header", "body", "both", "rewrap", "jwt"])
 def test_wrapped_response_unwraps_once(server, wrapped_responses, form):
+    if server.is_reference and (form == "both" or (form == "rewrap" and server.namespace)):
+        pytest.skip("the old server fails this request")
     token = wrapped_responses[form]
     lookup = server.post("sys/wrapping/lookup", token=token)["data"]
     assert (lookup["creation_path"], lookup["creation_ttl"]) == ("auth/token/create", 3600)

@@ -1,7 +1,6 @@
 """Cubbyholes, including those that hold wrapped responses."""
 
 import hashlib
-import hmac
 from typing import Final
 
 import msgspec
@@ -81,5 +80,5 @@ def _read_salt(namespace: SourceNamespace) -> bytes:
 
 def _hash_directory(mount: SourceMount, salt: bytes, token: str, salted_id: str) -> str:
     if not mount.namespace.namespace.is_root:
-        salted_id = "h" + hmac.digest(salt, token.encode(), "sha256").hex()
+        salted_id = hashlib.sha1(salt + token.encode(), usedforsecurity=False).hexdigest()
     return hashlib.sha1((mount.entry.uuid + salted_id).encode(), usedforsecurity=False).hexdigest()
