@@ -20,6 +20,12 @@ from strongroom_storage.errors import StoreCorrupt, StoreLocked
 from strongroom_storage.files import replace_file, sync_directory
 
 FORMAT: Final = 1
+IMPORTED_FORMAT: Final = 2
+"""The format of a directory that a takeover or migration has filled. Its layout is the same.
+
+The state may be on hold, which releases that know only format 1 would ignore: they would revoke and rotate credentials.
+"""
+
 IMPORT_DIRECTORY: Final = "unfinished-import"
 """The directory in which a migration or takeover builds a store. It exists until after the marker is written."""
 
@@ -89,6 +95,8 @@ class StoreDirectory:
         self.path = path
         self.live = path / "store"
         self.journal = path / "journal"
+        self.format = FORMAT
+        """The format that `write_marker` records. `read_marker` sets it."""
         self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -123,13 +131,17 @@ class StoreDirectory:
             return None
         except (OSError, ValueError, KeyError, TypeError):
             return StateMarker("", is_clean=False)
-        if marker.format > FORMAT:
-            raise StoreCorrupt(f"{self.path} has format {marker.format}; this program knows {FORMAT}: use a newer one")
+        if marker.format > IMPORTED_FORMAT:
+            raise StoreCorrupt(
+                f"{self.path} has format {marker.format}; this program knows {IMPORTED_FORMAT}: use a newer one"
+            )
+        self.format = marker.format
         return marker
 
     def write_marker(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""
-        replace_file(self.path / "state", json.dumps(asdict(StateMarker(read_boot_id(), is_clean))).encode())
+        marker = StateMarker(read_boot_id(), is_clean, self.format)
+        replace_file(self.path / "state", json.dumps(asdict(marker)).encode())
 
     def unlock(self) -> None:
         """Let another process open the store."""

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from strongroom_cluster.archive.layout import is_archived
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.recovery import IMPORT_DIRECTORY, StoreDirectory, has_unfinished_import
+from strongroom_cluster.recovery import IMPORT_DIRECTORY, IMPORTED_FORMAT, StoreDirectory, has_unfinished_import
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
@@ -69,6 +69,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
         try:
             _delete_unfinished_import(path)
             _write_files(path, state, local_records)
+            directory.format = IMPORTED_FORMAT
             directory.write_marker(is_clean=True)
         except BaseException:
             (path / "state").unlink(missing_ok=True)

@@ -5,10 +5,12 @@ from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 from support.takeover.storage import SourceStorage, taken_over
 
+from strongroom_cluster.store import open_store
 from strongroom_node.cli.commands.status import build_status_rows, merge_status
 from strongroom_node.runtime.gauges import collect_cheap_readings
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, RootNamespaceOnly
 from strongroom_storage.entry import VALUE_BYTES_MAX
+from strongroom_storage.errors import StoreCorrupt
 
 
 async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(node):
@@ -64,3 +66,14 @@ async def test_status_metric_and_log_show_the_hold_until_the_activation(node):
     await node.request("update", "sys/takeover/activate")
     assert read_indicators() == (None, None, False, 0)
     await node.core.components.hold.warn_until_activated()
+
+
+async def test_releases_without_the_hold_refuse_converted_file_storage(tmp_path, monkeypatch):
+    async with taken_over(SourceStorage(), tmp_path, hold=True):
+        pass
+    (path,) = tmp_path.glob("*/data")
+    await open_store(tmp_path / "ordinary").close()
+    monkeypatch.setattr("strongroom_cluster.recovery.IMPORTED_FORMAT", 1)  # the latest that those releases know
+    with pytest.raises(StoreCorrupt, match="use a newer one"):
+        open_store(path)
+    await open_store(tmp_path / "ordinary").close()
