@@ -16,6 +16,7 @@ from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Auth, EncodedResponse, Response, WrapInfo
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
+from strongroom_node.tokens.vault_tokens import extract_stored_token
 
 COMMON_CACHE_SIZE: Final = 4096
 """Maximum number of (caller, mount) pairs whose common part is cached, at about 1 KiB each."""
@@ -97,7 +98,9 @@ class EntryBuilder:
         `headers` holds the audited request headers by lowercase name, with their HMAC flag.
         """
         caller, mount = request.auth, request.mount
-        key = (caller and caller.key, mount.uuid if mount else request.namespace, request.granting_policies)
+        # A token that Vault signed has many forms, and the cached part contains the hash of one.
+        token_id = caller and (self.hasher.hash_text(request.token) if caller.has_signed_form else caller.key)
+        key = (token_id, mount.uuid if mount else request.namespace, request.granting_policies)
         common = self._common.get(key)
         if (
             common is None
@@ -165,6 +168,8 @@ class EntryBuilder:
             auth = _format_caller(
                 token, accessor, caller, request.identity_policies, self._format_metadata(caller.meta)
             )
+            if caller.has_signed_form:  # as in Vault, `request.client_token` finds the requests of all its forms
+                token = self._hash_text(extract_stored_token(request.token))
             shared_request |= {
                 "client_id": caller.entity_id or derive_client_id(caller.policies, caller.namespace),
                 "client_token": token,

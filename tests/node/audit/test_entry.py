@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.takeover.tokens import sign_token
 
 from strongroom_node.audit import entry
 from strongroom_node.audit.entry import EntryBuilder, EntryFormat
@@ -248,3 +249,14 @@ def test_an_object_is_hashed_whole_by_the_number_of_its_values_and_not_by_its_le
     assert hasher.hash_data(long, frozenset()) == {"a": hasher.hash_text("x" * 20_000), "b": 1}
     inside = {"a": msgspec.Raw(msgspec.json.encode([1] * 6_000)), "b": [1] * 6_000}
     assert set(hasher.hash_data(inside, frozenset())) == {"hmac_of_all"}
+
+
+def test_each_signed_form_is_logged_as_sent_and_with_the_hash_of_its_stored_token():
+    hashed = Hasher(b"salt").hash_text
+    builder = EntryBuilder(Hasher(b"salt"), EntryFormat())
+    request = build_request()
+    request.auth = msgspec.structs.replace(ANN, has_signed_form=True)
+    for form in (sign_token(TOKEN), sign_token(TOKEN), TOKEN):
+        request.token = form
+        decoded = json.loads(builder.build_request_entry(builder.build_shared_part(request, {}), TIME, ""))
+        assert (decoded["auth"]["client_token"], decoded["request"]["client_token"]) == (hashed(form), hashed(TOKEN))
