@@ -6,8 +6,6 @@ not count toward the usage limit of an AES-GCM key. The batch key is stored behi
 decrypt and create these tokens.
 """
 
-import base64
-import binascii
 import hmac
 from typing import Final
 
@@ -16,6 +14,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.ids import BATCH_PREFIX, TOKEN_CHARACTERS_MAX
 from strongroom_node.tokens.policies import ROOT
@@ -72,7 +71,7 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
     )
     header = _VERSION + random_bytes(_SALT_BYTES) + random_bytes(_NONCE_BYTES)
     body = _derive_cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
-    token = BATCH_PREFIX + base64.urlsafe_b64encode(header + body).rstrip(b"=").decode() + suffix
+    token = BATCH_PREFIX + encode_base64url(header + body) + suffix
     if len(token) > TOKEN_CHARACTERS_MAX:
         raise BadRequest("the batch token would be too long; it carries too much metadata or too many policies")
     return token
@@ -90,10 +89,7 @@ def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> Tok
         text, _, suffix = text.rpartition(".")
         if suffix != home:
             return None
-    try:
-        frame = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
-        return None
+    frame = decode_frame(text)
     if len(frame) < _HEADER_BYTES + _TAG_BYTES or frame[:1] != _VERSION:
         return None
     header = frame[:_HEADER_BYTES]
@@ -104,6 +100,18 @@ def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> Tok
         return None
     # Root batch tokens are never issued, so this one would have been forged with a stolen key.
     return None if ROOT in claims.policies else _build_entry(claims, token_key, home)
+
+
+def decode_frame(text: str) -> bytes:
+    """Decode a batch token's base64url, or return nothing if the encoding is invalid or not canonical.
+
+    A batch token has no accessor. Each further spelling would be another token to the audit log and to limits.
+    """
+    try:
+        frame = decode_base64url(text)
+    except Base64Invalid:
+        return b""
+    return frame if encode_base64url(frame) == text else b""
 
 
 def _derive_cipher(key: bytes, header: bytes) -> AESGCM:

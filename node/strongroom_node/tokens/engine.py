@@ -386,6 +386,7 @@ ENGINE = EngineType(
     create=_reject_direct_creation,
     paths=PATHS,
     periodic=expire_vault_keys,
+    periodic_on_hold=expire_vault_keys,
     is_auth=True,
     built_in_mount_only=True,
     help="The token credential backend is always enabled and built in.",

@@ -216,7 +216,7 @@ class TokenStore:
     def compute_key(self, token: str) -> str:
         """Return the salted ID under which this namespace stores a token."""
         self._reload_salt()
-        return ids.hash_token(self._salt, token)
+        return ids.hash_token(self._salt, vault_tokens.normalize_batch_prefix(token))
 
     def _lookup_parent(self, key: str) -> TokenEntry | None:
         return self.lookup_key(key)

@@ -19,10 +19,12 @@ from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid, WireValue, decode_message
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.batch import decode_frame
 from strongroom_node.tokens.ids import SERVICE_PREFIX
 from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, deduplicate_names
 
-BATCH_PREFIXES: Final = ("hvb.AA", "b.AA")
+_LEGACY_BATCH_PREFIX: Final = "b.AA"
+BATCH_PREFIXES: Final = ("hvb.AA", _LEGACY_BATCH_PREFIX)
 """A frame starts with its key term, whose first 12 bits are zero. Our batch tokens start with the byte 1."""
 
 KEYS_PATH: Final = "vault-batch-keys"
@@ -114,12 +116,17 @@ def extract_stored_token(token: str) -> str:
         return token
 
 
+def normalize_batch_prefix(token: str) -> str:
+    """Replace `b.` by `hvb.` in a batch token. The prefix is not authenticated, so both denote the same token."""
+    return "hv" + token if token.startswith(_LEGACY_BATCH_PREFIX) else token
+
+
 def decrypt_batch_token(terms: Mapping[int, bytes], token: str) -> VaultBatchToken | None:
     """Decrypt a batch token, or return None if the old cluster did not issue it. The caller must check for expiry."""
     if not token.startswith(BATCH_PREFIXES):
         return None
     try:
-        frame = decode_base64url(token.split(".", 2)[1])
+        frame = decode_frame(token.split(".", 2)[1])
         key = terms.get(int.from_bytes(frame[:_VERSION_OFFSET]))
         # Version 1 is the frame of stored records without associated data, which must not pass as tokens.
         if key is None or frame[_VERSION_OFFSET:_NONCE_OFFSET] != b"\x02":

@@ -125,3 +125,12 @@ async def test_batch_token_is_invalid_once_its_parent_is_used_up(harness):
     token, _ = await harness.token(parent, type="batch")
     await harness.tokens.consume_use(parent)
     assert harness.tokens.lookup(token) is None
+
+
+def test_batch_token_has_only_one_spelling():
+    """Each further spelling would have an audit hash and a limit on watches of its own."""
+    for name in ("a", "ab", "abc"):
+        token = batch.encrypt_token(KEY, replace(ENTRY, display_name=name * 100))
+        spellings = {token + "=", token + "==", token.replace("-", "+"), token.replace("_", "/")}
+        spellings.add(token[:-1] + chr(ord(token[-1]) + 1))  # the last character may have unused bits
+        assert [text for text in spellings | {token} if batch.decrypt_token(KEY, text, "k")] == [token]

@@ -49,3 +49,10 @@ def test_batch_token_with_any_flipped_bit_or_cut_short_is_rejected():
     variants += [frame[:length] for length in range(len(frame))]
     variants.append(frame[:5] + encrypt(STORAGE.term_key, b'{"a": "stored record"}'))
     assert not any(decrypt_batch_token(TERMS, "hvb." + encode_base64url(variant)) for variant in variants)
+
+
+def test_batch_token_has_only_one_encoding():
+    for name in ("a", "ab", "abc"):
+        token = build_batch_token(STORAGE, {7: name})
+        spellings = {token, token[:-1] + chr(ord(token[-1]) + 1), token[:20] + "\r\n\r\n" + token[20:]}
+        assert [text for text in spellings if decrypt_batch_token(TERMS, text)] == [token]

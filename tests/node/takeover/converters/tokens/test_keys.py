@@ -47,6 +47,7 @@ async def test_batch_token_is_rejected_unless_vault_could_have_issued_it_here(tm
         tokens = node.core.components.tokens
         tenant_tokens = node.core.namespaces.open(tenant.id).components.tokens
         assert all(map(tokens.lookup, accepted))
+        assert tokens.lookup(accepted[1]).key == tokens.lookup("hv" + accepted[1]).key
         assert [name for name, token in rejected.items() if tokens.lookup(token)] == []
         assert tenant_tokens.lookup(in_tenant).parent == tokens.lookup(parent).key
         assert tenant_tokens.lookup(rejected["suffix added"]) is None
@@ -54,11 +55,12 @@ async def test_batch_token_is_rejected_unless_vault_could_have_issued_it_here(tm
         assert (tokens.lookup(accepted[0]), tenant_tokens.lookup(in_tenant)) == (None, None)
 
 
-async def test_old_keys_are_deleted_after_the_largest_maximum_ttl(tmp_path):
+@pytest.mark.parametrize("hold", [False, True])
+async def test_old_keys_are_deleted_after_the_largest_maximum_ttl(tmp_path, hold):
     storage = SourceStorage()
     storage.namespace("tenant").mount("auth/token/", "ns_token", config={"max_lease_ttl": 3 * HOUR * SECOND})
     token = build_batch_token(storage, {10: 9 * HOUR * SECOND})
-    async with taken_over(storage, tmp_path, 'max_lease_ttl = "2h"\ndefault_lease_ttl = "1h"') as node:
+    async with taken_over(storage, tmp_path, 'max_lease_ttl = "2h"\ndefault_lease_ttl = "1h"', hold) as node:
         components = node.core.components
         for seconds, is_valid in ((3 * HOUR - 1, True), (3 * HOUR, False)):
             node.time = START + seconds

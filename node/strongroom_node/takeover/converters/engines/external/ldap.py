@@ -39,7 +39,6 @@ from strongroom_node.takeover.errors import FormatInvalid, Omitted, omit_on_erro
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
 from strongroom_node.takeover.items import Item
-from strongroom_node.tokens.vault_tokens import BATCH_PREFIXES
 from strongroom_storage.crypto.entropy import random_uuid
 
 _SETTINGS: Final = (
@@ -236,9 +235,7 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
 
 
 def _identify_token(mount: SourceMount, token: str) -> str:
-    """Return the hash by which our engine knows a token: that of its key, or of a batch token itself."""
-    if token.startswith(BATCH_PREFIXES):
-        return hash_name(token)
+    """Return the hash by which our engine knows a token: that of its key."""
     namespaces = mount.conversion.namespaces
     home = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
     return hash_name(home.components.tokens.compute_key(token))

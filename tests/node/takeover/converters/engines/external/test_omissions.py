@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
-from support.takeover.tokens import SECOND, format_time, put_lease, put_token
+from support.takeover.tokens import SECOND, build_batch_token, format_time, put_lease, put_token
 
 from strongroom_node.engines.ldap.records import ACCOUNTS, CONFIG, STATIC_ROLES, hash_name
 
@@ -66,7 +66,8 @@ async def test_roles_with_unsupported_restrictions_and_interrupted_changes_are_o
         assert (await node.request("read", "aws/static-creds/a")).data["access_key"] == "a"
 
 
-async def test_ldap_keeps_pending_passwords_and_links_check_outs_to_their_own_leases(tmp_path):
+@pytest.mark.parametrize("issue_token", [put_token, build_batch_token])
+async def test_ldap_keeps_pending_passwords_and_links_check_outs_to_their_own_leases(tmp_path, issue_token):
     storage = SourceStorage()
     mount = storage.mount("ldap/", "openldap")
     rotation = {"last_bind_password": "old", "last_bind_password_rotation": format_time(-599)}
@@ -75,7 +76,7 @@ async def test_ldap_keeps_pending_passwords_and_links_check_outs_to_their_own_le
     mount.put("static-role/twin", build_ldap_role("other", dn="CN=app,o=x"))
     pending = {"role_name": "team/app", "username": "app", "last_vault_rotation": format_time(-60), "new_password": "b"}
     mount.put("wal/1", {"type": "staticRotationKey", "data": pending})
-    borrower, former = put_token(storage), put_token(storage)
+    borrower, former = issue_token(storage), put_token(storage)
     salted = hashlib.sha1((mount.entry["uuid"] + borrower).encode()).hexdigest()
     for name, username in (("desks", "desk"), ("taken", "app")):
         mount.put(f"library/{name}", {"service_account_names": [username]})
@@ -92,6 +93,6 @@ async def test_ldap_keeps_pending_passwords_and_links_check_outs_to_their_own_le
         assert CONFIG.get(view).bind_passwords == ("new", "old")
         assert STATIC_ROLES.get(view, "team/app").passwords.next == "b"
         check_out = ACCOUNTS.get(view, hash_name("desk")).check_out
-        assert check_out.token == hash_name(components.tokens.compute_key(borrower))
+        assert check_out.token == hash_name(components.tokens.lookup(borrower).key)
         assert components.leases.get_stored(renewed).internal["check_out"] == check_out.id
         assert components.leases.get_stored(stale).internal["check_out"] != check_out.id
