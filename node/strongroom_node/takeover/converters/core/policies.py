@@ -19,7 +19,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
         with namespace.item(path, "policies") as item:
             policies.put_in(item.tx, record.name, _read_text(item, record.name, item.read_json(record)))
         if not item.is_carried:
-            with namespace.item(path) as item:
+            with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied everything")
 

@@ -4,6 +4,7 @@ import pytest
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 
 from strongroom_node.quotas.store import EXEMPT_PATHS
+from strongroom_node.takeover.errors import TakeoverFailed
 
 pytestmark = pytest.mark.integration
 
@@ -68,3 +69,11 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
         *(f"sys/quotas/rate-limit/{name}" for name in ("grouped", "omitted", "role")),
         "sys/workflows/manage/w",
     ]
+
+
+def test_policy_whose_name_cannot_be_stored_stops_the_takeover(tmp_path):
+    """Its tokens would be carried, and have whatever it denied them."""
+    storage = SourceStorage()
+    storage.put("sys/policy/" + "a" * 600, {"Raw": 'path "secret/*" { capabilities = ["deny"] }'})
+    with pytest.raises(TakeoverFailed, match="sys/policies/acl/aaa"):
+        plan(storage, tmp_path)
