@@ -21,6 +21,7 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import DATABASE_LOGINS
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.server.seals import create_seals
 from strongroom_node.storages.transfers import TRANSFERS
@@ -175,7 +176,7 @@ def _measure_free_bytes(directory: str) -> int:
 
 
 def _convert(conversion: Conversion) -> dict[str, Any]:
-    """Run all converters, and return the report."""
+    """Run all converters, put the result on hold, and return the report."""
     try:
         convert_namespaces(conversion)
         for step in map(registry.load_attribute, registry.STEPS):
@@ -183,8 +184,7 @@ def _convert(conversion: Conversion) -> dict[str, Any]:
                 step(namespace)
         omit_unknown_records(conversion)
         document = conversion.report.describe(conversion.source, conversion.store.count_outcomes())
-        for name in registry.FINAL_STEPS:
-            registry.load_attribute(name)(conversion, document)
+        conversion.run(TakeoverHold(conversion.target.barrier).start(document, conversion.now))
     except Exception as error:
         if is_item_error(error):  # its message may quote a value
             raise TakeoverFailed(f"a table of the source cannot be converted: {describe_item_error(error)}") from error

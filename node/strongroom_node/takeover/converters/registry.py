@@ -57,9 +57,6 @@ STEPS: Final = (
 )
 """Functions that take a `SourceNamespace`. Each runs for all namespaces, parents first, before the next one starts."""
 
-FINAL_STEPS: Final = ("core.hold:start_hold",)
-"""Functions that take the `Conversion` and the finished report, after every record is accounted for."""
-
 
 def load_attribute(name: str) -> Any:
     """Import and return what `module:attribute` names."""
