@@ -15,7 +15,7 @@ from support.takeover.storage import SourceStorage, list_reasons, plan, taken_ov
 
 from strongroom_node.engines.pki import crl_publisher
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.takeover.converters.engines.pki import crls
+from strongroom_node.takeover.converters.engines.pki import crls, issuers
 
 pytestmark = pytest.mark.integration
 
@@ -60,6 +60,10 @@ def mount_pki(storage, root, path="pki/"):
     mount.put("config/issuers", {"default": "root"})
     root.put(mount, "root")
     return mount
+
+
+def generate_jwk():
+    return b64encode(json.dumps(ECKey.generate_key("P-256").as_dict(private=False)).encode()).decode()
 
 
 async def read_crl(node, path="pki/crl"):
@@ -138,6 +142,45 @@ async def test_revocations_survive_without_a_record_or_without_their_issuer(tmp_
     assert list(list_reasons(node.report, "changed")) == ["pki/certs/revoked"]
 
 
+async def test_revoked_issuer_stays_on_the_crl_if_it_is_omitted_or_shares_its_serial_number(tmp_path):
+    storage, root, other = SourceStorage(), CA("root"), CA("other")
+    mount = mount_pki(storage, root)
+    other.put(mount, "other", revoked=True)
+    other.revoke(mount, 51, issuer_id="other")
+    CA("omitted", root, 50).put(mount, "omitted", revoked=True, disable_name_checks=True)
+    CA("shared", root, 51).put(mount, "shared", revoked=True)
+    CA("recorded", root, 52).put(mount, "recorded", revoked=True)
+    root.revoke(mount, 52, issuer_id="root")
+    async with taken_over(storage, tmp_path) as node:
+        await node.request("read", "pki/crl/rotate")
+        assert (await read_crl(node))[1] == [50, 51, 52]
+        assert (await read_crl(node, "pki/issuer/other/crl/der"))[1] == [51]
+    assert list(list_reasons(node.report)) == ["pki/issuer/omitted"]
+
+
+async def test_issuer_keeps_its_usage_and_gets_no_key_of_another_ca(tmp_path):
+    storage, root = SourceStorage(), CA("root")
+    mount = mount_pki(storage, root)
+    root.put(mount, "root", usage=4)
+    CA("mismatched").put(mount, "mismatched", key_id="key-root")
+    async with taken_over(storage, tmp_path) as node:
+        described = [(await node.request("read", f"pki/issuer/{name}")).data for name in ("root", "mismatched")]
+    assert (described[0]["usage"], described[1]["key_id"]) == ("crl-signing,read-only", "")
+
+
+def test_invalid_names_incomplete_acme_records_and_surplus_issuers_are_omitted(tmp_path, monkeypatch):
+    monkeypatch.setattr(issuers, "ISSUERS_MAX", 1)
+    storage = SourceStorage()
+    mount = mount_pki(storage, CA("root"))
+    mount.put("config/issuer/before-the-default", {"certificate": CA("surplus").pem})
+    mount.put("role/a b", {"key_type": "ec"})
+    mount.put("acme/eab/no-key", {})
+    mount.put("acme/eab/a_b", {"private-bytes": "AAAA"})
+    mount.put("acme/accounts/no-status", {"jwk": generate_jwk()})
+    omitted = ("acme/mgmt/account/keyid/no-status", "eab/a_b", "eab/no-key", "issuer/before-the-default", "roles/a b")
+    assert list_reasons(plan(storage, tmp_path)).keys() == {f"pki/{path}" for path in omitted}
+
+
 async def test_unsupported_items_are_omitted_and_nothing_replaces_them(tmp_path):
     storage, root = SourceStorage(), CA("root")
     mount = mount_pki(storage, root)
@@ -151,7 +194,7 @@ async def test_unsupported_items_are_omitted_and_nothing_replaces_them(tmp_path)
     mount.put("cel/role/a", {})
     mount.put("certs/09", b"s3cret")
     mount.put("config/acme", {"enabled": True, "eab_policy_name": "sometimes"})
-    jwk = b64encode(json.dumps(ECKey.generate_key("P-256").as_dict(private=False)).encode()).decode()
+    jwk = generate_jwk()
     mount.put("acme/accounts/a-1", {"jwk": jwk, "status": "revoked", "acme-directory": "acme/", "eab": {"a": 1}})
     mount.put("acme/accounts/a-2", {"jwk": jwk, "status": "suspended"})
     async with taken_over(storage, tmp_path) as node:
@@ -167,8 +210,11 @@ async def test_unsupported_items_are_omitted_and_nothing_replaces_them(tmp_path)
     assert "s3cret" not in str(node.report)
 
 
-def test_mount_is_omitted_if_it_would_lose_a_revocation_or_its_urls(tmp_path):
+def test_mount_is_omitted_if_it_would_lose_a_revocation_its_urls_its_default_or_its_crl_number(tmp_path):
     storage, root = SourceStorage(), CA("root")
     mount_pki(storage, root, "revocation/").put("revoked/02", {"certificate_bytes": "AAAA"})
     mount_pki(storage, root, "urls/").put("urls", {"ocsp_servers": ["http://ü.example.com"]})
-    assert list(list_reasons(plan(storage, tmp_path))) == ["revocation/", "urls/"]
+    mount_pki(storage, root, "issuer/").put("config/issuer/retired", {"revoked": True, "certificate": "?"})
+    mount_pki(storage, root, "default/").put("config/issuers", {"default": 1})
+    mount_pki(storage, root, "number/").put("crls/config", b"{")
+    assert list_reasons(plan(storage, tmp_path)).keys() == {"revocation/", "urls/", "issuer/", "default/", "number/"}

@@ -12,7 +12,9 @@ from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id,
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
+from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.engines.pki.issuers import read_revocation_time
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -62,10 +64,19 @@ def convert_certificates(mount: SourceMount) -> None:
     if has_orphans:
         reason = "some revoked certificates have no issuer here; import it to list them on its own CRL"
         mount.report_change("certs/revoked", reason)
-    for issuer in issuers.by_id.values():  # Vault lists a revoked issuer even without a revocation record
-        if issuer.stored.revoked and len(issuer.stored.chain) > 1:
-            with mount.view.transaction() as tx:
-                _put_revocation(tx, issuer.certificate, issuer.stored.revoked, issuer.stored.chain[1], issuers)
+    for record in mount.scan("config/issuer/", include_settled=True):
+        with mount.item(f"issuer/{record.name}", is_essential=True) as item:
+            _list_revoked_issuer(item.tx, JSONFields.decode(record.peek()), issuers)
+
+
+def _list_revoked_issuer(tx: Transaction, fields: JSONFields, issuers: _IssuerIndex) -> None:
+    """List a revoked issuer on its parent's CRL, even if it is omitted. Vault needs no revocation record for that."""
+    if time := read_revocation_time(fields):
+        certificate = ParsedCertificate(parse_pem_blocks(fields.text("certificate"))[0].der)
+        for parent_id, parent in issuers.by_id.items():
+            if parent.certificate.key_info != certificate.key_info and certificate.is_signed_by(parent.certificate):
+                _put_revocation(tx, certificate, time, parent_id, issuers)
+                return
 
 
 def _put_certificate(tx: Transaction, certificate: ParsedCertificate, issuer_id: str) -> None:
@@ -91,12 +102,17 @@ def _convert_revocation(item: Item, fields: JSONFields, issuers: _IssuerIndex) -
 def _put_revocation(
     tx: Transaction, certificate: ParsedCertificate, time: int, issuer_id: str, issuers: _IssuerIndex
 ) -> None:
-    """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists one that has no issuer."""
+    """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists one that has no issuer.
+
+    A serial number has one record. If another CA's revocation has it, only the CRL lists this one.
+    """
     serial = format_serial_key(certificate.serial_number)
-    if tx.get(REVOKED + serial) is not None:
-        return
     issuer = issuers.by_id.get(issuer_id)
     not_after = int(certificate.not_valid_after_utc.timestamp())
+    if (packed := tx.get(REVOKED + serial)) is not None:
+        if issuer is not None and issuer.ca_id != records.decode_revoked(packed).authority:
+            put_pending_entry(tx, issuer.ca_id, not_after, serial, encode_entry(certificate.serial_number, time))
+        return
     revocation = RevocationRecord(authority=issuer.ca_id if issuer else "", time=time, ends=not_after, issuer=issuer_id)
     if issuer is not None and issuer.certificate != certificate:  # a root is not on its own CRL
         record_revocation(tx, certificate.serial_number, revocation)

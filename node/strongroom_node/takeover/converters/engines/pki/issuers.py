@@ -126,8 +126,7 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
     if key_id and (key is None or key.stored.public != encode_public_der(certificate.public_key())):
         item.report_change("it cannot sign, because its key is not carried")
         key_id = ""
-    revocation_time = fields.integer("revocation_time")
-    revoked = (revocation_time or 1) if fields.boolean("revoked") else 0
+    revoked = read_revocation_time(fields)
     issuer = Issuer(
         certificate=certificate.der,
         key=key_id,
@@ -141,6 +140,12 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
     put_issuer(item.tx, issuer_id, issuer)
     item.report_write_time(fields.time("last_modified"))
     old_chains[issuer_id] = {block.der for block in parse_pem_blocks("\n".join(fields.texts("ca_chain")))}
+
+
+def read_revocation_time(fields: JSONFields) -> int:
+    """Return when an issuer was revoked, in Unix seconds, or 0 if it was not."""
+    time = fields.integer("revocation_time")
+    return (time or 1) if fields.boolean("revoked") else 0
 
 
 def _read_usage(fields: JSONFields, certificate: ParsedCertificate) -> list[str]:
