@@ -29,6 +29,8 @@ def convert(mount: SourceMount) -> None:
 
 
 def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
+    if fields.text("token_type") == "management":  # here, the role would start to issue unrestricted tokens
+        raise Omitted("its token_type needs the ACL system that Consul 1.11 removed: write it with consul_policies")
     return {
         **{name: fields.text(name) for name in ("policy", "token_type", "consul_namespace", "partition")},
         **{name: fields.texts(name) for name in ("policies", "consul_roles", "service_identities", "node_identities")},

@@ -50,6 +50,7 @@ async def test_roles_with_unsupported_restrictions_and_interrupted_changes_are_o
         aws.put(f"static-creds/{name}", {"access_key": name, "secret_key": "s"})
     aws.put("wal/1", {"type": "user", "data": {"UserName": "half-created"}})
     consul.put("policy/rules", {"policy": 'key "" {}', "policies": ["a"]})
+    consul.put("policy/management", {"token_type": "management", "policies": ["read-only"]})
     put_lease(storage, "consul/creds/rules", {"secret_type": "token", "token": "secret"})
     kubernetes.put("roles/typo", {"allowed_kubernetes_namespaces": ["a"], "generated_role_rules": '{"rules":[{}]}'})
     objects = {"created_service_account": "../x", "created_role_binding": "../x", "created_role_type": "Role"}
@@ -57,6 +58,7 @@ async def test_roles_with_unsupported_restrictions_and_interrupted_changes_are_o
     async with taken_over(storage, tmp_path, hold=True) as node:
         reasons = list_reasons(node.report)
         assert reasons.keys() == {
+            "consul/roles/management",
             *("aws/roles/old", "aws/roles/both", "aws/roles/pinned", "aws/static-roles/b", "aws/static-roles/c"),
             *("aws/wal/1", "consul/roles/rules", "kubernetes/roles/typo"),
             *("sys/leases/lookup/consul/", "sys/leases/lookup/kubernetes/"),
