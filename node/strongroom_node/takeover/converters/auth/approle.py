@@ -70,6 +70,8 @@ def _read_role(fields: JSONFields) -> Role:
     if prefix not in _ACCESSORS or not hash_key:
         raise Omitted("its secret IDs are stored in an unknown way")
     oldest_cidrs = tuple(filter(None, fields.text("bound_cidr_list").split(",")))
+    cidrs = fields.texts("secret_id_bound_cidrs")
+    cidrs = fields.texts("bound_cidr_list_list") or oldest_cidrs or cidrs  # as in Vault, the legacy fields win
     role = Role(
         role_id=fields.text("role_id"),
         folder=generate_secret_id_prefix(),
@@ -77,9 +79,7 @@ def _read_role(fields: JSONFields) -> Role:
         uses_hmac=True,
         bind_secret_id=fields.boolean("bind_secret_id"),
         local_secret_ids=prefix == _LOCAL,
-        secret_id_bound_cidrs=parse_blocks(
-            fields.texts("secret_id_bound_cidrs", "bound_cidr_list_list") or oldest_cidrs
-        ),
+        secret_id_bound_cidrs=parse_blocks(cidrs),
         secret_id_num_uses=fields.integer("secret_id_num_uses"),
         secret_id_ttl=fields.seconds("secret_id_ttl"),
         token=read_token_params(fields, "period", "policies"),

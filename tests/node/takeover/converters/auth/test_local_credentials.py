@@ -45,7 +45,8 @@ async def test_secret_ids_of_an_old_role_work_unless_they_are_dead(tmp_path):
     mount = storage.mount("auth/apps/", "approle")
     mount.put("salt", b"salt")
     role = {"role_id": "web", "hmac_key": "key", "bind_secret_id": True}
-    mount.put("role/web", role | {"bound_cidr_list": "127.0.0.1/32", "policies": ["old"], "token_type": "service"})
+    cidrs = {"bound_cidr_list": "127.0.0.1/32", "secret_id_bound_cidrs": ["127.0.0.0/8"]}
+    mount.put("role/web", role | cidrs | {"policies": ["old"], "token_type": "service"})
     mount.put("role_id/digest", {"name": "Web"})
     put_secret_id(mount, "Web", "once", secret_id_num_uses=5, SecretIDNumUses=1)
     put_secret_id(mount, "Web", "expiring", expiration_time=format_time(60))
