@@ -81,11 +81,12 @@ async def refresh_crls(engine: CertEngine) -> float:
 def _select_replacement(crl: StoredCRL, before: StoredCRL) -> StoredCRL:
     """Return what to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
 
-    A CRL from a takeover has no issuer to compare with, so an unverified CRL may only add serial numbers to it.
+    A CRL from a takeover has no issuer to compare with, and only a common entry shows that a verified CRL is from the
+    same CA. Any other CRL may only add serial numbers to it.
     """
     if before.issuer:
         _require_newer(crl, before)
-    elif crl.is_unverified:
+    elif crl.is_unverified or (before.serials and before.serials.isdisjoint(crl.serials)):
         return msgspec.structs.replace(before, serials=before.serials | crl.serials)
     elif 0 < crl.next_update < before.next_update and not before.serials <= crl.serials:
         raise BadRequest("the CRL is older than the stored one")

@@ -12,8 +12,10 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 
-async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one(cert, authority):
+async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one_of_its_ca(cert, authority):
+    other_ca = Authority("Other")
     await cert.role("web", authority)
+    await cert.role("other", other_ca)
     old, new = authority.issue(), authority.issue()
     with running_fake() as server:
         serials = frozenset({encode_serial(old.certificate.serial_number)})
@@ -25,7 +27,9 @@ async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one(ce
         await tx.commit()
         for served, revoked, allowed in (
             (authority.revoke(days=1), [old], [new]),
+            (other_ca.revoke(days=3), [old], [new]),
             (Authority("Unknown").revoke(new, days=3), [old, new], []),
+            (authority.revoke(new, days=1), [old, new], []),
             (authority.revoke(new, days=3), [new], [old]),
         ):
             server.answers["GET", "/crl"] = [Answer(200, served, {})]
