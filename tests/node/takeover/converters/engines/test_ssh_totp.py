@@ -69,3 +69,15 @@ def test_only_roles_of_the_default_issuer_and_valid_totp_keys_are_carried(tmp_pa
         totp.put(f"key/{name}", {"key": "ME======", "period": 30, "digits": 6, **fields})
     omitted = ["ssh/issuer/other", "ssh/roles/id-other", "ssh/roles/other", "totp/keys/md5", "totp/keys/skewed"]
     assert sorted(list_reasons(plan(storage, tmp_path))) == omitted
+
+
+def test_invalid_ssh_roles_dynamic_leases_and_a_mount_with_an_unknown_default_are_omitted(tmp_path):
+    storage = SourceStorage()
+    storage.mount("unknown/", "ssh").put("config/issuers", {"default": 1})
+    mount = storage.mount("ssh/", "ssh")
+    mount.put("salt", b"salt")
+    mount.put("roles/signer", SIGNING | {"algorithm_signer": "ssh-dss"})
+    mount.put("roles/excluded", OTP | {"exclude_cidr_list": "10.0.0.0/33"})
+    put_lease(storage, "ssh/creds/a", {"secret_type": "secret_dynamic_key_type"})
+    omitted = {"unknown/", "ssh/roles/signer", "ssh/roles/excluded", "sys/leases/lookup/ssh/"}
+    assert list_reasons(plan(storage, tmp_path)).keys() == omitted

@@ -5,7 +5,7 @@ from datetime import datetime
 
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from support.takeover.storage import SourceStorage, list_reasons, taken_over
+from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 
 from strongroom_node.sdk.errors import BadRequest
 
@@ -46,3 +46,12 @@ async def test_key_is_carried_with_all_versions_or_omitted_by_name(tmp_path):
     assert list(list_reasons(node.report)) == [f"transit/keys/{name}" for name in omitted]
     assert datetime.fromisoformat(node.report["due"]["next_rotation"]).timestamp() == CREATED + 7200
     assert "s3cret" not in str(node.report)
+
+
+def test_invalid_name_wrong_wrapping_key_and_a_mount_that_would_upsert_are_omitted(tmp_path):
+    storage = SourceStorage()
+    storage.mount("upsert/", "transit").put("config/keys", {"disable_upsert": "yes"})
+    mount = storage.mount("transit/", "transit")
+    put_key(mount, "a b")
+    put_key(mount, "import/wrapping-key")
+    assert list_reasons(plan(storage, tmp_path)).keys() == {"upsert/", "transit/keys/a b", "transit/wrapping_key"}
