@@ -34,3 +34,13 @@ async def test_namespace_keeps_its_lock_and_limits_or_is_omitted_with_its_childr
         await node.request("update", "sys/namespaces/api-lock/unlock/locked", unlock_key="key")
         assert await node.request("read", "locked/kv/a")
     assert (list_reasons(node.report), node.report["records"]["omitted"]) == ({"sealed/": "it has its own seal"}, 5)
+
+
+async def test_mount_keeps_its_lockout_and_an_external_plugin_or_a_half_deleted_namespace_is_omitted(tmp_path):
+    storage = SourceStorage()
+    storage.mount("auth/userpass/", "userpass", config={"user_lockout_config": {"lockout_threshold": 2}})
+    storage.mount("fork/", "kv", running_sha256="ab" * 32)
+    storage.namespace("deleted", tainted=True)
+    async with taken_over(storage, tmp_path) as node:
+        assert node.core.components.mounts.all()["auth/userpass/"].config.user_lockout == {"lockout_threshold": 2}
+    assert list_reasons(node.report) == {"deleted/": "it was being deleted", "fork/": "it runs an external plugin"}

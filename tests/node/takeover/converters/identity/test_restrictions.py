@@ -186,3 +186,13 @@ async def test_oidc_records_keep_their_restrictions(tmp_path):
         stored = KEYS.get(node.core.components.identity.oidc, "old")
         assert (stored.signing.public["kid"], stored.following.public["alg"], stored.retired) == ("old", "ES256", ())
     assert list(list_reasons(node.report)) == ["identity/oidc/client/machine", "identity/oidc/provider/default"]
+
+
+async def test_disabled_entity_stays_disabled_and_an_enforcement_keeps_its_groups(tmp_path):
+    storage = SourceStorage()
+    put_identity(storage, [{2: make_id(1), 3: "ann", 11: 1}], [{1: make_id(2), 2: "admins"}])
+    storage.put("sys/login-mfa/enforcement/a", encode_protobuf({1: "admins", 6: make_id(2), 8: "a"}))
+    async with taken_over(storage, tmp_path) as node:
+        assert (await node.request("read", "identity/entity/name/ann")).data["disabled"]
+        assert node.core.components.identity.mfa.get_enforcement("admins").identity_group_ids == (make_id(2),)
+    assert list_reasons(node.report) == {}

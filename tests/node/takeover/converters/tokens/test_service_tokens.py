@@ -5,7 +5,7 @@ import hashlib
 import pytest
 from support.harness.node import START
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
-from support.takeover.tokens import SECOND, put_token, sign_token
+from support.takeover.tokens import SECOND, build_batch_token, put_token, sign_token
 
 from strongroom_node.sdk.errors import PermissionDenied
 
@@ -156,3 +156,34 @@ async def test_cubbyholes_share_the_fate_of_their_tokens(tmp_path):
         assert guest_cubbyholes.walk() == []
     assert list(list_reasons(node.report)) == ["cubbyhole/", LOST]
     assert (node.report["items"]["cubbyhole_secrets"], node.report["records"]["omitted"]) == (3, 3)
+
+
+async def test_tokens_and_roles_keep_their_restrictions(tmp_path):
+    storage = SourceStorage()
+    service = put_token(storage, bound_cidrs=["10.0.0.0/8"], auth={"renewable": False})
+    storage.put("sys/token/roles/app", {"disallowed_policies_glob": ["admin*"]})
+    async with taken_over(storage, tmp_path) as node:
+        for token in (service, build_batch_token(storage, {15: ["10.0.0.0/8"]})):
+            assert lookup(node, token).bound_cidrs == ("10.0.0.0/8",)
+        assert not lookup(node, service).renewable
+        role = (await node.request("read", "auth/token/roles/app")).data
+    assert list(role["disallowed_policies_glob"]) == ["admin*"]
+
+
+async def test_second_record_of_a_token_does_not_replace_the_first(tmp_path):
+    storage = SourceStorage()
+    token = put_token(storage, salted_id="h1")
+    put_token(storage, id=token, salted_id="h2", policies=["admin"])
+    async with taken_over(storage, tmp_path) as node:
+        assert lookup(node, token).policies == ("default",)
+    assert list(list_reasons(node.report)) == [LOST]
+
+
+async def test_wrapping_token_unwraps_once_if_header_and_body_have_different_forms(tmp_path):
+    storage = SourceStorage()
+    token = put_token(storage, "kv/a", policies=["response-wrapping"], num_uses=1, cubbyhole_id="wrapped")
+    storage.mount("cubbyhole/", "cubbyhole").put("wrapped/response", {"response": '{"data": {"a": "secret"}}'})
+    async with taken_over(storage, tmp_path) as node:
+        response = await node.request("update", "sys/wrapping/unwrap", sign_token(token), {"token": sign_token(token)})
+        assert b"secret" in response.raw.body
+        assert lookup(node, token) is None
