@@ -62,6 +62,10 @@ def test_private_ca_tutorial_runs_as_printed(tmp_path):
     assert "WARNING" not in (tmp_path / "transcript.log").read_text()
 
 
+def test_takeover_tutorial_runs_as_printed(tmp_path):
+    run_steps(read_steps(TUTORIALS / "takeover.md"), tmp_path, build_environment("bao", "openssl", "jq"))
+
+
 def test_postgresql_credentials_tutorial_runs_as_printed(tmp_path):
     environment = {**build_environment("psql", "jq", debian="postgres"), "PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
     with running_postgres() as postgres:
