@@ -101,8 +101,10 @@ def take_over(options: TakeoverOptions) -> TakeoverResult:
             path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
             scratch = stack.enter_context(closing(ScratchDirectory(path)))
             return _run_steps(options, config, storage_type, scratch, stack.enter_context(asyncio.Runner()))
-    except (ClusterError, ConfigInvalid, StorageError, OSError, lmdb.Error) as error:
+    except (ClusterError, ConfigInvalid, StorageError, lmdb.Error) as error:
         raise TakeoverFailed(str(error)) from error
+    except OSError as error:
+        raise TakeoverFailed(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from error
     except VerificationFailed as error:
         raise TakeoverFailed(f"the converted state fails verification: {error}") from error
 

@@ -12,6 +12,7 @@ from support.servers.databases.postgres import running_postgres
 from support.takeover.command import assert_unseals, write_files
 from support.takeover.storage import SourceStorage, encode_protobuf, encrypt, list_reasons, pack_snapshot, plan
 
+from strongroom_node.cli.formats.takeover import describe_report
 from strongroom_node.takeover.errors import TakeoverFailed
 
 pytestmark = pytest.mark.integration
@@ -92,6 +93,22 @@ def test_text_report_groups_omissions_and_names_the_next_steps(command, storage,
     assert (code, "Unseal it with 2 of the old unseal keys" in out, "sys/takeover/activate" in out) == (0, True, True)
 
 
+def test_text_report_keeps_each_count_with_its_noun(storage, tmp_path):
+    items = {"entities": 1, "entity_aliases": 1, "leases": 1, "policies": 2, "x" * 35: 2, "oidc_providers": 1}
+    lines = list(describe_report(plan(storage, tmp_path) | {"items": items}))
+    assert lines[3].startswith("Carried:  1 entity, 1 entity alias, 1 lease, 2 policies, ")
+    assert lines[4].strip() == "1 oidc provider"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_omit_file_may_be_pasted_from_the_report_on_windows(command, storage, tmp_path, encoding):
+    for name in ("a", "b ", "c"):
+        storage.put(f"unknown/{name}", {})
+    (tmp_path / "consents").write_bytes("    unknown/a\r\n\r\nunknown/b \r\nunknown/c \r\n".encode(encoding))
+    code, _, err = command("-yes", f"-omit-file={tmp_path}/consents")
+    assert (code, err.endswith("-omit:\n  unknown/c\n"), '"unknown/c " matches no' in err) == (1, True, True)
+
+
 def test_unreadable_source_file_is_rejected_or_needs_consent(command, storage, tmp_path):
     old = write_files(storage, tmp_path / "files")
     (tmp_path / "files/_empty").touch()
@@ -135,7 +152,7 @@ def test_mysql_source_fills_a_postgresql_target_once(command, storage, mariadb):
         with running_postgres() as postgres:
             new = f'"postgresql" {{ connection_url = "{postgres.url}" }}'
             code, out, err = command("-yes", old=old, new=new)
-            assert (code, "1 secrets" in out) == (0, True), err
+            assert (code, "1 secret," in out) == (0, True), err
             assert "tables are in use" in command("-yes", old=old, new=new)[2]
     finally:
         mariadb.sql("DROP DATABASE takeover")

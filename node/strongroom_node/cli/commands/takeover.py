@@ -10,6 +10,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.snapshot_verify import create_share_reader
 from strongroom_node.cli.context import Context
@@ -25,14 +26,31 @@ _INTERRUPTED: Final = "The takeover was interrupted. Nothing was written."
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
 
+class _Stopwatch:
+    """Measures a run without its prompts, because operators plan their outage by this time."""
+
+    def __init__(self) -> None:
+        self._start_time = time.monotonic()
+
+    @property
+    def elapsed_seconds(self) -> float:
+        return time.monotonic() - self._start_time
+
+    @contextmanager
+    def pause(self) -> Iterator[None]:
+        pause_time = time.monotonic()
+        yield
+        self._start_time += time.monotonic() - pause_time
+
+
 def _run_takeover(context: Context) -> int:
     flags = context.flags
     if not flags.get_list("config") or not (flags.get_string("from-snapshot") or flags.get_list("from-config")):
         raise UsageFailed("Specify -config, and -from-snapshot or -from-config")
     consents = {*flags.get_list("omit"), *_read_consents(flags.get_list("omit-file"))}
-    start_time = time.monotonic()
-    result = _convert(context, consents)
-    duration = format_seconds(time.monotonic() - start_time)
+    stopwatch = _Stopwatch()
+    result = _convert(context, consents, stopwatch)
+    duration = format_seconds(stopwatch.elapsed_seconds)
     is_table = context.format == "table"
     if is_table:
         for line in describe_report(result.report):
@@ -40,7 +58,7 @@ def _run_takeover(context: Context) -> int:
     else:
         print_value(context, result.report)
     for path in sorted(consents - {entry["path"] for entry in result.report["omitted"]}):
-        context.streams.print_stderr(f"Warning: -omit={escape_controls(path)} matches no omission.")
+        context.streams.print_stderr(f'Warning: the consent to "{escape_controls(path)}" matches no omission.')
     writes = flags.get_bool("yes")
     if writes and result.missing_consents:
         paths = "".join(f"\n  {path}" for path in result.missing_consents)
@@ -52,14 +70,18 @@ def _run_takeover(context: Context) -> int:
 
 
 def _read_consents(paths: list[str]) -> Iterator[str]:
+    """Yield the lines of files without the report's indentation. A trailing space may be part of a secret's name."""
     for path in paths:
         try:
-            yield from filter(None, Path(path).read_text(encoding="utf-8-sig").splitlines())
-        except (OSError, ValueError) as error:
-            raise CommandFailed(f"Error reading -omit-file {path}: {error}", FAILED) from error
+            text = decode_document(Path(path).read_bytes(), path)
+        except OSError as error:
+            raise CommandFailed(f"Error reading -omit-file {path}: {error.strerror}", FAILED) from error
+        except ValueError as error:
+            raise CommandFailed(f"Error reading -omit-file: {error}", FAILED) from error
+        yield from filter(None, map(str.lstrip, text.splitlines()))
 
 
-def _convert(context: Context, consents: set[str]) -> Any:
+def _convert(context: Context, consents: set[str], stopwatch: _Stopwatch) -> Any:
     try:
         run = import_module("strongroom_node.takeover.run")
     except ImportError as error:
@@ -88,7 +110,7 @@ def _convert(context: Context, consents: set[str]) -> Any:
     options = run.TakeoverOptions(
         config_paths=flags.get_list("config"),
         environ=context.environment,
-        read_share=create_share_reader(context, progress),
+        read_share=stopwatch.pause()(create_share_reader(context, progress)),
         snapshot_path=flags.get_string("from-snapshot"),
         source_config_paths=flags.get_list("from-config"),
         writes=flags.get_bool("yes"),
@@ -144,6 +166,11 @@ Write the result, and consent to what the plan omits:
 
     $ vault operator takeover -config=server.hcl -from-snapshot=backup.snap -yes -omit=nomad/
 
+For auto-unseal, or for a storage other than Raft, name the old server's configuration. Stop that
+server before its storage is read:
+
+    $ vault operator takeover -config=server.hcl -from-config=/etc/vault.d/vault.hcl
+
 Exit codes: 0 written, 2 a plan, 1 an error. After 1 or 2, the storage is still empty.""",
     _run_takeover,
     flags=(
@@ -153,7 +180,7 @@ Exit codes: 0 written, 2 a plan, 1 an error. After 1 or 2, the storage is still 
         Flag("from-snapshot", "A Raft snapshot of the old cluster."),
         Flag("omit", "Consent to one omission, by its exact path in the report. May be repeated.", kind="strings"),
         Flag("omit-file", "A file with one such path on each line. May be repeated.", kind="strings"),
-        Flag("yes", "Write the result.", kind="bool"),
+        Flag("yes", "Write the result. Without this flag, the conversion runs and is discarded.", kind="bool"),
     ),
     has_client=False,
 )

@@ -1,5 +1,6 @@
 """The text that `operator takeover` prints: its report, and the next steps."""
 
+import re
 from collections.abc import Iterator
 from textwrap import wrap
 from typing import Any, Final
@@ -9,19 +10,21 @@ from strongroom_node.cli.progress import format_bytes
 PATHS_PER_REASON_MAX: Final = 20
 _LABEL_COLUMNS: Final = 10
 _LINE_COLUMNS: Final = 100
+_NO_BREAK: Final = "\N{NO-BREAK SPACE}"
 
 
 def describe_report(report: dict[str, Any]) -> Iterator[str]:
     """Yield a summary, and then the changed and the omitted paths by reason."""
     source = report["source"]
     due = report["due"]
+    newest = source["newest_record"]
     product = f"{source['product']} {source['version']}".rstrip()
     index = f", Raft index {source['raft_index']:,}" if source["raft_index"] else ""
     yield from _format_row("Source", f"{product}, cluster {source['cluster_name'] or 'without a name'}{index}")
-    yield from _format_row("Newest", source["newest_record"] or "unknown")
+    yield from _format_row("As of", f"{newest} (its newest record)" if newest else "unknown")
     yield from _format_row("Records", _join_counts(report["records"]))
     yield from _format_row("Carried", _join_counts(report["items"]))
-    expired = ", ".join(f"{count:,} leases in {path}" for path, count in due["expired_leases"].items())
+    expired = ", ".join(f"{_format_count(count, 'leases')} in {path}" for path, count in due["expired_leases"].items())
     yield from _format_row("Expired", f"{expired}; revoked at activation" if expired else "no leases")
     yield from _format_row("Rotation", due["next_rotation"] or "none scheduled")
     yield from _describe_section("Carried, but changed", report["changed"])
@@ -56,7 +59,8 @@ def describe_success(result: Any, duration: str) -> Iterator[str]:
     yield f"Success! The storage was written in {duration}. Next:"
     yield f"  1. Start the server. {unseal}"
     yield "  2. Join the other nodes, and test with real clients. On hold, the cluster changes no external system."
-    yield '  3. Unless this is a rehearsal, stop the old cluster for good, and run "write -f sys/takeover/activate".'
+    yield "  3. Unless this is a rehearsal, stop the old cluster for good, and run:"
+    yield "     strongroom write -f sys/takeover/activate"
 
 
 def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str]:
@@ -75,8 +79,15 @@ def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str
 def _format_row(label: str, text: str) -> list[str]:
     first = f"{label}:".ljust(_LABEL_COLUMNS)
     indent = " " * _LABEL_COLUMNS
-    return wrap(text, _LINE_COLUMNS, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)
+    lines = wrap(text, _LINE_COLUMNS, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)
+    return [line.replace(_NO_BREAK, " ") for line in lines]
 
 
 def _join_counts(counts: dict[str, int]) -> str:
-    return ", ".join(f"{count:,} {name.replace('_', ' ')}" for name, count in counts.items()) or "nothing"
+    return ", ".join(_format_count(count, name) for name, count in counts.items()) or "nothing"
+
+
+def _format_count(count: int, plural: str) -> str:
+    """Return a count with its noun, such as "1 entity alias", which `_format_row` keeps on one line."""
+    noun = re.sub(r"(?<=alias)es$|s$", "", re.sub(r"ies$", "y", plural)) if count == 1 else plural
+    return f"{count:,}_{noun}".replace("_", _NO_BREAK)
