@@ -81,6 +81,10 @@ demo: $(RUNS) ## Start three nodes and kill the leader under load (`make stop-de
 stop-demo:
 	@if test -x $(BIN)/python; then $(BIN)/python demo/demo.py --stop; else echo "no demo server is running"; fi
 
+.PHONY: demo-takeover
+demo-takeover: $(READY) ## Take over an OpenBao server from its snapshot, and use its clients' credentials
+	@$(BIN)/python demo/takeover.py
+
 .PHONY: cluster
 cluster: $(RUNS) ## Start three auto-unsealing nodes behind a load balancer (`make stop-cluster` stops them)
 	@$(BIN)/python demo/cluster.py $(ARGS)
@@ -119,7 +123,7 @@ conformance: $(READY) ## Replay the recorded responses (needs ../shared/conforma
 	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
 
 # The part that CI runs: at most six minutes on two idle cores.
-INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
+INTEROP_CI := $(addprefix tests/interop/,terraform takeover test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
   test_agent.py test_agent_templates.py test_proxy.py test_client.py test_namespaces.py \
   test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py \
   test_database_redis.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
@@ -174,7 +178,7 @@ fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
 
 BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 
-BENCHMARKS_features := stalls move verify import usage sync namespaces storages replication
+BENCHMARKS_features := stalls move verify takeover import usage sync namespaces storages replication
 BENCHMARKS_full := micro "compare --plan full" workers storm failover scale "compare --plan certificates" \
   authority databases agent templates client ui search replication-cost $(BENCHMARKS_features)
 BENCHMARKS = $(foreach name,$(or $(B),compare $(if $(ARGS),,workers)),$(or $(BENCHMARKS_$(name)),$(name)))

@@ -107,7 +107,7 @@ class Nodes:
         shutil.rmtree(run, ignore_errors=True)
         run.mkdir(mode=0o700, parents=True)
         nodes = cls(run)
-        ports = [_choose_port(port) for port in NODE_PORTS]
+        ports = [choose_port(port) for port in NODE_PORTS]
         for number, port in enumerate(ports, 1):
             node = Node(f"node-{number}", run / f"node-{number}", port)
             (node.folder / "data").mkdir(mode=0o700, parents=True)
@@ -119,10 +119,10 @@ class Nodes:
             storage = (POSTGRESQL if database else RAFT).format(
                 name=node.name, folder=node.folder, joins=joins, database=database
             )
-            text = CONFIGURATION.format(storage=storage, port=port, cluster_port=_choose_port(port + 1), seal=seal)
+            text = CONFIGURATION.format(storage=storage, port=port, cluster_port=choose_port(port + 1), seal=seal)
             nodes.write_private(f"{node.name}/server.hcl", text)
             nodes.nodes.append(node)
-        nodes.write_private("ports", json.dumps({"front": _choose_port(BALANCER_PORT), "nodes": ports}))
+        nodes.write_private("ports", json.dumps({"front": choose_port(BALANCER_PORT), "nodes": ports}))
         nodes._load_ports()
         return nodes
 
@@ -304,7 +304,7 @@ def _read_start_time(pid: int) -> str:
     return "" if fields[0] == "Z" else fields[19]
 
 
-def _choose_port(preferred: int) -> int:
+def choose_port(preferred: int) -> int:
     """Return `preferred` if that port is free, and otherwise any free port."""
     for port in (preferred, 0):
         with socket.socket() as listener, contextlib.suppress(OSError):
