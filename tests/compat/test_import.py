@@ -99,7 +99,7 @@ class TestOpenBao(ImportSuite):
         source.post("secret/data/a", data={"k": MARKED})
         environment = {"OLD_ADDR": source.address, "OLD_TOKEN": source.token, "VAULT_ADDR": target.address}
         environment |= {"VAULT_TOKEN": target.token, "PATH": os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])}
-        run_steps(read_steps(PROJECT / "docs" / "moving.md"), tmp_path, environment)
+        run_steps(read_steps(PROJECT / "docs" / "operations" / "import.md"), tmp_path, environment)
         assert target.get("secret/data/a")["data"] == {"k": MARKED}
 
     def test_the_final_comparison_finds_a_value_that_differs_under_equal_metadata(self, source, target, tmp_path):
