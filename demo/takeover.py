@@ -37,7 +37,7 @@ from demo import CREATION, SHARES, THRESHOLD, print_detail, print_line, print_st
 
 BAO = Path(sys.executable).with_name("bao")
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "BAO_"))}
-PORT = 8240  # beside the nodes of `make demo`; another is used if it is taken
+PORT = 8240  # above the ports of `make demo`; another is used if it is taken
 TAKEOVER_SECONDS_MAX = 120
 POLICY = 'path "transit/decrypt/orders" { capabilities = ["update"] }'
 USER_PASSWORD = "correct-horse-battery-staple"
