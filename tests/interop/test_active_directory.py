@@ -69,7 +69,7 @@ async def node(unit, monkeypatch):
         await running.request("update", "sys/policies/password/weak", policy=WEAK_POLICY)
         yield running
     async with asyncio.timeout(60):  # closing a TLS connection takes a round trip
-        while not all(connection._wire.is_gone for connection in opened):
+        while not all(connection._protocol.is_closed for connection in opened):
             await asyncio.sleep(0.001)
 
 

@@ -67,18 +67,18 @@ class AnchorStore:
     async def handle_peer_links(self, node: str, payload: bytes) -> None:
         """Decode and store the links that another node sent. Raises BadRequest or StorageError."""
         try:
-            reported = msgspec.msgpack.decode(payload, type=list[ReportedLink])
+            links = msgspec.msgpack.decode(payload, type=list[ReportedLink])
         except msgspec.DecodeError as error:
             raise BadRequest("malformed audit chain links") from error
-        await self.store_links(node, reported)
+        await self.store_links(node, links)
 
-    async def store_links(self, node: str, reported: Sequence[ReportedLink]) -> None:
+    async def store_links(self, node: str, links: Sequence[ReportedLink]) -> None:
         """Store a node's latest links. Raises BadRequest if they are malformed, or StorageError."""
-        if len(reported) > 2 * DEVICES_MAX or not all(map(_is_well_formed, reported)):
+        if len(links) > 2 * DEVICES_MAX or not all(map(_is_well_formed, links)):
             raise BadRequest("links of audit chains have a wrong shape")
         with self._view.transaction() as tx:
-            for each in reported:
-                self._put_anchor(tx, node, each)
+            for link in links:
+                self._put_anchor(tx, node, link)
         await tx.commit()
 
     def _put_anchor(self, tx: Transaction, node: str, report: ReportedLink) -> None:

@@ -44,7 +44,7 @@ class _Trace(msgspec.Struct):
     It must not refer back to the request: only the garbage collector could free such a reference cycle.
     """
 
-    makers: dict[str, EntryBuilder]
+    builders: dict[str, EntryBuilder]
     time: str
     error: str = ""
     response_entry: tuple[str, str, Response | None] | None = None
@@ -74,7 +74,7 @@ class AuditBroker:
         """Numbers of requests and responses that failed because their record could not be stored."""
         self._table, self._headers, self._now = table, headers, now
         self._devices: Mapping[str, AuditDevice] = {}
-        self._makers: dict[str, EntryBuilder] = {}
+        self._builders: dict[str, EntryBuilder] = {}
         self._epoch: int | None = None  # the epoch at which the devices were last validated
         self._queued: list[tuple[_Trace, Request]] = []
         self._future: WriteFuture | None = None
@@ -91,21 +91,21 @@ class AuditBroker:
 
     def clear_salts(self) -> None:
         """Drop the cached salts because the barrier is being sealed. In-flight requests keep theirs."""
-        self._devices, self._makers, self._epoch = {}, {}, None
+        self._devices, self._builders, self._epoch = {}, {}, None
 
-    async def audit_request(self, request: Request, *, acts: bool = True) -> None:
-        """Audit a request before it is handled. If the request `acts`, wait until the entry is durable.
+    async def audit_request(self, request: Request, *, has_side_effects: bool = True) -> None:
+        """Audit a request before it is handled. With `has_side_effects`, wait until the entry is durable.
 
         Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
-        trace = request.audited = _Trace(self._makers, self._get_timestamp())
+        trace = request.audited = _Trace(self._builders, self._get_timestamp())
         future = trace.future = self._queue_entries(trace, request)
-        if acts:
+        if has_side_effects:
             try:
                 await _wait_until_durable(trace, future)
-            except RecordLost as lost:
+            except RecordLost as lost_error:
                 self.requests_lost += 1
-                raise AuditFailed(REQUEST_NOT_AUDITED) from lost
+                raise AuditFailed(REQUEST_NOT_AUDITED) from lost_error
 
     async def audit_response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
         """Audit a response or error, and wait until the entry is durable.
@@ -122,9 +122,9 @@ class AuditBroker:
         future = self._queue_entries(trace, request)
         try:
             await _wait_until_durable(trace, future)
-        except RecordLost as lost:
+        except RecordLost as lost_error:
             self.responses_lost += 1
-            raise AuditFailed(RESPONSE_WITHHELD) from lost
+            raise AuditFailed(RESPONSE_WITHHELD) from lost_error
 
     # --- batching: building the entries of one event loop iteration together halves their cost
 
@@ -169,15 +169,15 @@ class AuditBroker:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
         response_entry = trace.response_entry
         if response_entry is not None and _is_device_request(request):
-            trace.makers = {**trace.makers, **self._load_builders()}
-        for device, maker in trace.makers.items():
+            trace.builders = {**trace.builders, **self._load_builders()}
+        for device, builder in trace.builders.items():
             shared = trace.shared.get(device)
             if shared is None:
-                shared = trace.shared[device] = maker.build_shared_part(request, self._headers())
-                records.append((device, maker.build_request_entry(shared, trace.time, trace.error)))
+                shared = trace.shared[device] = builder.build_shared_part(request, self._headers())
+                records.append((device, builder.build_request_entry(shared, trace.time, trace.error)))
             if response_entry is not None:
                 time, error, response = response_entry
-                records.append((device, maker.build_response_entry(shared, request, response, time, error)))
+                records.append((device, builder.build_response_entry(shared, request, response, time, error)))
 
     def hash_for_device(self, path: str, text: str) -> str | None:
         """Return the HMAC of a string as the device at `path` records it, or None if there is no such device."""
@@ -185,21 +185,23 @@ class AuditBroker:
         return None if device is None else self._load_builders()[device.uuid].hasher.hash_text(text)
 
     def _load_builders(self) -> dict[str, EntryBuilder]:
-        """Return the entry makers by device ID. There are none while the barrier is sealed."""
+        """Return the entry builders by device ID. There are none while the barrier is sealed."""
         barrier = self._table.barrier
         epoch = barrier.backend.epoch
         if epoch == self._epoch and not barrier.is_sealed:
-            return self._makers
+            return self._builders
         try:
             devices = self._table.all()
         except BarrierSealed:
             return {}
         if devices is not self._devices:
-            cached = self._makers
-            self._makers = {each.uuid: cached.get(each.uuid) or _create_builder(each) for each in devices.values()}
+            cached = self._builders
+            self._builders = {
+                device.uuid: cached.get(device.uuid) or _create_builder(device) for device in devices.values()
+            }
             self._devices = devices
         self._epoch = epoch
-        return self._makers
+        return self._builders
 
 
 def _create_builder(device: AuditDevice) -> EntryBuilder:

@@ -74,15 +74,15 @@ class ChainFault(NamedTuple):
     """A verification failure and its line number, counted from 1 across all files; 0 for the end of the input."""
 
     line: int
-    what: str
+    description: str
 
 
 class ChainRange(NamedTuple):
-    """The range of a chain's records that was read, from `first` to `last`. Anchors prove it up to `proved`."""
+    """The range of a chain's records that was read, from `first` to `last`. Anchors prove it up to `last_anchored`."""
 
     first: int
     last: ChainLink
-    proved: int = 0
+    last_anchored: int = 0
 
 
 class VerificationReport(NamedTuple):
@@ -95,35 +95,35 @@ class VerificationReport(NamedTuple):
 
 def verify_lines(
     lines: Iterable[bytes],
-    known_of: Callable[[str], Mapping[int, str]],
+    get_anchors: Callable[[str], Mapping[int, str]],
     prefix: bytes = b"",
     *,
     is_archive: bool = False,
 ) -> VerificationReport:
     """Verify lines, which must include their newlines.
 
-    `known_of` returns a chain's anchored hashes by record number, or nothing if the cluster does not know the chain. It
-    is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number, as
-    it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
+    `get_anchors` returns a chain's anchored hashes by record number, or nothing if the cluster does not know the chain.
+    It is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number,
+    as it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
     """
     runs: dict[str, ChainRange] = {}
     anchored: dict[str, Mapping[int, str]] = {}
     faults: list[ChainFault] = []
-    count = at = 0
-    for at, line in enumerate(lines, 1):
+    count = line_number = 0
+    for line_number, line in enumerate(lines, 1):
         text = line[len(prefix) : -1]
         record = parse_chain_fields(text) if line.startswith(prefix) and line.endswith(b"\n") else None
         if record is None:
-            faults.append(ChainFault(at, "is no audit record"))
+            faults.append(ChainFault(line_number, "is no audit record"))
         else:
             count += 1
             if record.chain not in anchored:
-                anchored[record.chain] = known_of(record.chain)
+                anchored[record.chain] = get_anchors(record.chain)
             run = runs.get(record.chain)
             word = anchored[record.chain].get(record.link.number)
-            faults += [ChainFault(at, what) for what in _find_faults(text, record, run, word)]
-            first, proved = (record.link.number, 0) if run is None else (run.first, run.proved)
-            runs[record.chain] = ChainRange(first, record.link, proved if word is None else record.link.number)
+            faults += [ChainFault(line_number, description) for description in _find_faults(text, record, run, word)]
+            first, last_anchored = (record.link.number, 0) if run is None else (run.first, run.last_anchored)
+            runs[record.chain] = ChainRange(first, record.link, last_anchored if word is None else record.link.number)
         if len(faults) >= FAULTS_MAX:
             return VerificationReport(count, runs, faults)
     for chain, run in runs.items():

@@ -39,32 +39,36 @@ _POSITION_FORMAT: Final = struct.Struct(">QQ")
 class DeviceDelivery:
     """The delivery task of one device. Its position is persisted in `<device>.fed` in the spool directory."""
 
-    def __init__(self, device: AuditDevice, make: Callable[[], Sink], spool: Spool, on_fed: Callable[[], None]) -> None:
+    def __init__(
+        self, device: AuditDevice, create_sink: Callable[[], Sink], spool: Spool, on_delivered: Callable[[], None]
+    ) -> None:
         """Load the device's position. Raises OSError.
 
-        `make` creates the sink on the event loop, at the first delivery and after `reopen`; it may raise BadRequest.
-        `on_fed` is called after each successful delivery.
+        `create_sink` runs on the event loop, at the first delivery and after `reopen`; it may raise BadRequest.
+        `on_delivered` is called after each successful delivery.
         """
         self.path = device.path
         self.position = SpoolPosition()
         """The device has received every record before this position."""
-        self.refusal = ""
+        self.last_error = ""
         """Why the last delivery failed; empty if it succeeded."""
-        self._device, self._make, self._spool, self._on_fed = device.uuid, make, spool, on_fed
+        self._device, self._create_sink, self._spool, self._on_delivered = device.uuid, create_sink, spool, on_delivered
         self._sink: Sink | None = None
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit-device")
-        self._woken = asyncio.Event()
-        self._fed = asyncio.Event()
+        self._wake_event = asyncio.Event()
+        self._delivered_event = asyncio.Event()
         self._behind_since: float | None = None
         self._retry_seconds = 0.0
         self._delivered = 0
         """The number of records in the last delivery."""
-        self._mark = os.open(spool.folder / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        mark = os.pread(self._mark, _POSITION_FORMAT.size, 0)
+        self._position_file = os.open(
+            spool.directory / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
+        )
+        stored_position = os.pread(self._position_file, _POSITION_FORMAT.size, 0)
         if (
-            len(mark) == _POSITION_FORMAT.size and _POSITION_FORMAT.unpack(mark) <= spool.end
+            len(stored_position) == _POSITION_FORMAT.size and _POSITION_FORMAT.unpack(stored_position) <= spool.end
         ):  # otherwise it is from another spool
-            self.position = SpoolPosition(*_POSITION_FORMAT.unpack(mark))
+            self.position = SpoolPosition(*_POSITION_FORMAT.unpack(stored_position))
 
     @property
     def lag_seconds(self) -> float:
@@ -80,17 +84,17 @@ class DeviceDelivery:
         """Signal that the spool has new records."""
         if self._behind_since is None:
             self._behind_since = monotonic()
-        self._woken.set()
+        self._wake_event.set()
 
     async def run(self) -> None:
         """Deliver records until canceled. A delivery in progress on the thread still completes."""
         self.wake()
         while True:
-            await self._woken.wait()
-            self._woken.clear()
+            await self._wake_event.wait()
+            self._wake_event.clear()
             started_at, end = monotonic(), self._spool.end
             try:
-                sink = self._sink = self._sink or self._make()
+                sink = self._sink = self._sink or self._create_sink()
                 self.position = await asyncio.get_running_loop().run_in_executor(
                     self._executor, self._deliver_chunk, sink
                 )
@@ -103,8 +107,8 @@ class DeviceDelivery:
         """Wait until the device has received every record currently in the spool."""
         end = self._spool.end
         while self.position < end:
-            self._fed.clear()
-            await self._fed.wait()
+            self._delivered_event.clear()
+            await self._delivered_event.wait()
 
     def reopen(self) -> None:
         """Reopen the device at the next delivery, because its file may have been rotated."""
@@ -112,32 +116,32 @@ class DeviceDelivery:
         if sink is not None:
             self._executor.submit(sink.close)
 
-    def close(self, *, is_gone: bool) -> None:
-        """Close the sink once the thread is idle; call when stopping `run`. `is_gone` also deletes the position."""
+    def close(self, *, is_disabled: bool) -> None:
+        """Close the sink once the thread is idle; call when stopping `run`. `is_disabled` also deletes the position."""
         self.reopen()
-        self._executor.submit(self._close_position_file, is_gone)
+        self._executor.submit(self._close_position_file, is_disabled)
         self._executor.shutdown(wait=False)
 
     async def _finish_delivery(self, started_at: float, end: SpoolPosition) -> None:
         """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
-        if self.refusal:
+        if self.last_error:
             _log.info("audit device recovered", device=self.path, behind_seconds=round(self.lag_seconds))
-            self.refusal, self._retry_seconds = "", 0.0
-        self._fed.set()
-        self._on_fed()
+            self.last_error, self._retry_seconds = "", 0.0
+        self._delivered_event.set()
+        self._on_delivered()
         has_all = self.position >= self._spool.end
         if not has_all:
-            self._woken.set()
+            self._wake_event.set()
         if self.position >= end:
             self._behind_since = None if has_all else started_at
             await asyncio.sleep(compute_delay(self._delivered))
 
     async def _back_off_after_failure(self, error: Exception) -> None:
         reason = str(error)[:200]
-        if reason != self.refusal:
+        if reason != self.last_error:
             _log.error("audit device is failing; its records stay in the spool", device=self.path, reason=reason)
-        self.refusal = reason
-        self._woken.set()
+        self.last_error = reason
+        self._wake_event.set()
         self._retry_seconds = RETRY_BACKOFF.increase_delay(self._retry_seconds)
         await asyncio.sleep(self._retry_seconds)
 
@@ -149,13 +153,13 @@ class DeviceDelivery:
         if lines:
             sink.write(lines)
         self._delivered = len(lines)
-        os.pwrite(self._mark, _POSITION_FORMAT.pack(*position), 0)
+        os.pwrite(self._position_file, _POSITION_FORMAT.pack(*position), 0)
         return position
 
-    def _close_position_file(self, is_gone: bool) -> None:
-        os.close(self._mark)
-        if is_gone:
-            (self._spool.folder / f"{self._device}.fed").unlink(missing_ok=True)
+    def _close_position_file(self, is_disabled: bool) -> None:
+        os.close(self._position_file)
+        if is_disabled:
+            (self._spool.directory / f"{self._device}.fed").unlink(missing_ok=True)
 
 
 def compute_delay(delivered: int) -> float:

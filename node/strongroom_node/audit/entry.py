@@ -40,7 +40,7 @@ class EntryFormat(NamedTuple):
     elide_list_responses: bool = False
 
 
-class _Common(NamedTuple):
+class _CommonPart(NamedTuple):
     """The part of an entry that all requests from one caller to one mount share.
 
     It is valid while the first three fields match the request. The other fields are encoded JSON.
@@ -69,7 +69,7 @@ class _CachedData(NamedTuple):
 class SharedPart(msgspec.Struct):
     """The part that the two entries of one request share. `request` is the complete JSON value of that member."""
 
-    common: _Common
+    common: _CommonPart
     request: bytes
 
 
@@ -89,7 +89,7 @@ class EntryBuilder:
     def __init__(self, hasher: Hasher, style: EntryFormat) -> None:
         self.hasher = hasher
         self._style = style
-        self._common: dict[tuple[object, ...], _Common] = {}
+        self._common: dict[tuple[object, ...], _CommonPart] = {}
         self._cached_data: dict[str, _CachedData] = {}
 
     def build_shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
@@ -111,11 +111,11 @@ class EntryBuilder:
             or not request.is_allowed
         ):
             common = self._build_common_members(key, request)
-        particulars = _encode(
+        members = _encode(
             _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
-        beginning = b",".join((particulars[:-1], common.request))
-        return SharedPart(common, _complete_json_object(beginning, self._format_request(request, headers)))
+        encoded_members = b",".join((members[:-1], common.request))
+        return SharedPart(common, _complete_json_object(encoded_members, self._format_request(request, headers)))
 
     def build_request_entry(self, shared: SharedPart, time: str, error: str) -> bytes:
         """Build a request entry. `time` is in RFC 3339 format."""
@@ -152,7 +152,7 @@ class EntryBuilder:
 
     # --- the request
 
-    def _build_common_members(self, key: tuple[object, ...], request: Request) -> _Common:
+    def _build_common_members(self, key: tuple[object, ...], request: Request) -> _CommonPart:
         caller, mount, namespace = request.auth, request.mount, request.resolved_namespace
         auth: dict[str, Any] = {"token_type": "default"}
         shared_request: dict[str, Any] = {"namespace": {"id": namespace.id, **_omit_empty(path=namespace.path)}}
@@ -176,9 +176,9 @@ class EntryBuilder:
             }
             shared_request |= _omit_empty(client_token_accessor=accessor)
         if request.is_allowed is not None:
-            granting = _format_granting_policies(request)
-            auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting)}
-        common = _Common(
+            granting_policies = _format_granting_policies(request)
+            auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting_policies)}
+        common = _CommonPart(
             caller,
             request.identity_policies,
             request.granting_namespaces,
@@ -204,19 +204,19 @@ class EntryBuilder:
             members["client_token"] = self._hash_text(request.token)
         if request.wrap_ttl:
             members["wrap_ttl"] = int(request.wrap_ttl)
-        if headers and (recorded := self._format_headers(request, headers)):
-            members["headers"] = recorded
+        if headers and (audited_headers := self._format_headers(request, headers)):
+            members["headers"] = audited_headers
         return members
 
     def _format_headers(self, request: Request, headers: dict[str, Any]) -> dict[str, list[str]]:
-        recorded: dict[str, list[str]] = {}
+        audited_headers: dict[str, list[str]] = {}
         for name, values in request.headers.items():
             setting = headers.get(name.lower())
             if setting is not None:
                 value = values.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
                 is_hidden = setting.get("hmac") or name.lower() in _SECRET_HEADERS
-                recorded.setdefault(name.lower(), []).append(self._hash_text(value) if is_hidden else value)
-        return recorded
+                audited_headers.setdefault(name.lower(), []).append(self._hash_text(value) if is_hidden else value)
+        return audited_headers
 
     # --- the response
 
@@ -340,9 +340,9 @@ def _format_mount(mount: Mount, namespace: Namespace) -> dict[str, Any]:
     }
 
 
-def _complete_json_object(beginning: bytes, more: dict[str, Any]) -> bytes:
-    """Complete a JSON object: `beginning` holds encoded members, each followed by a comma; `more` is unencoded."""
-    return beginning + _encode(more)[1:] if more else beginning.rstrip(b",") + b"}"
+def _complete_json_object(encoded_members: bytes, extra_members: dict[str, Any]) -> bytes:
+    """Complete a JSON object: each of `encoded_members` is followed by a comma; `extra_members` is unencoded."""
+    return encoded_members + _encode(extra_members)[1:] if extra_members else encoded_members.rstrip(b",") + b"}"
 
 
 def _encode_error(error: str) -> bytes:

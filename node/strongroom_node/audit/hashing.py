@@ -42,7 +42,7 @@ def generate_salt() -> bytes:
 class Hasher:
     """A hasher that replaces strings with their HMAC under one salt of at most `SALT_BYTES_MAX`."""
 
-    __slots__ = ("_inner", "_nothing", "_outer")
+    __slots__ = ("_empty_string_hash", "_inner", "_outer")
 
     def __init__(self, salt: bytes) -> None:
         # Precompute the two keyed states of RFC 2104 and copy them for each string. `hmac.digest` recomputes them on
@@ -52,12 +52,12 @@ class Hasher:
         self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
         outer = self._outer.copy()
         outer.update(self._inner.digest())
-        self._nothing = PREFIX + outer.hexdigest()  # the empty string occurs in nearly every KV response
+        self._empty_string_hash = PREFIX + outer.hexdigest()  # the empty string occurs in nearly every KV response
 
     def hash_text(self, value: str) -> str:
         """Return the prefixed HMAC of a string."""
         if not value:
-            return self._nothing
+            return self._empty_string_hash
         inner, outer = self._inner.copy(), self._outer.copy()
         inner.update(value.encode("utf-8", "surrogatepass"))
         outer.update(inner.digest())
@@ -88,7 +88,7 @@ class Hasher:
                         item if name in unhashed_keys or (item[10:11] == "T" and is_timestamp(item)) else text(item)
                     )
                 elif kind in _PLAIN or (
-                    name in unhashed_keys and kind in _LISTS and all(type(each) is str for each in item)
+                    name in unhashed_keys and kind in _LISTS and all(type(element) is str for element in item)
                 ):
                     hashed[name] = item
                 else:
@@ -102,21 +102,21 @@ class Hasher:
         return value_text if is_timestamp(value_text) else self.hash_text(value_text)
 
 
-def _count_values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
-    """Count the values in an object, stopping soon after `VALUES_MAX`. `of_raw` counts the values in raw JSON."""
-    waiting, count = [value], 0
-    for item in waiting:  # the list grows during iteration
+def _count_values(value: Any, count_raw: Callable[[msgspec.Raw], int]) -> int:
+    """Count the values in an object, stopping soon after `VALUES_MAX`. `count_raw` counts the values in raw JSON."""
+    queue, count = [value], 0
+    for item in queue:  # the list grows during iteration
         kind = type(item)
         if kind in _SCALARS:
             continue
         if kind is dict:
             count += len(item)
-            waiting += item.values() if count <= VALUES_MAX else ()
+            queue += item.values() if count <= VALUES_MAX else ()
         elif kind is _RAW:
-            count += of_raw(item)
+            count += count_raw(item)
         elif kind in _LISTS:
             count += len(item)
-            waiting += item if count <= VALUES_MAX else ()
+            queue += item if count <= VALUES_MAX else ()
     return count
 
 

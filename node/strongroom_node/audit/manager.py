@@ -50,7 +50,7 @@ SendLinks = Callable[[list[ReportedLink]], Awaitable[None]]
 class DeviceRestrictions:
     """Restrictions that the server configuration places on enabling audit devices."""
 
-    folders: AllowedDirectories = field(default_factory=AllowedDirectories)
+    directories: AllowedDirectories = field(default_factory=AllowedDirectories)
     allows_devices: bool = True
     allows_prefix: bool = False
 
@@ -63,18 +63,18 @@ class AuditManager:
         barrier: Barrier,
         directory: Path | None,
         headers: Callable[[], dict[str, Any]],
-        tell: SendLinks,
+        send_links: SendLinks,
         now: Callable[[], float],
         rules: DeviceRestrictions,
     ) -> None:
-        """Create the components. `folder` is the storage directory, or None for a temporary spool.
+        """Create the components. `directory` is the storage directory, or None for a temporary spool.
 
-        `tell` sends the latest links to the active node.
+        `send_links` sends the latest links to the active node.
         """
         self.rules = rules
         self.table = DeviceTable(barrier)
         self.anchors = AnchorStore(barrier, now)
-        self._barrier, self._tell = barrier, tell
+        self._barrier, self._send_to_active = barrier, send_links
         self._is_temporary = directory is None
         if directory is None:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
@@ -82,10 +82,10 @@ class AuditManager:
             self.spool = Spool(directory / "audit")
         self.writer = SpoolWriter(self.spool, self._wake_deliveries)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
-        self._feeders: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
+        self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._loaded_devices: Mapping[str, AuditDevice] = {}
         self._changed = asyncio.Event()
-        self._looking: asyncio.Task[None] | None = None
+        self._maintenance_task: asyncio.Task[None] | None = None
         self._links: list[ReportedLink] = []
         self._reported_links: list[ReportedLink] = []
         self._anchored_at = 0.0
@@ -94,13 +94,13 @@ class AuditManager:
 
     def open(self) -> None:
         """Recover the spool of a previous process, if there is one. Raises OSError."""
-        if self.spool.folder.exists():
+        if self.spool.directory.exists():
             self.spool.open()
 
     def start_delivery(self) -> None:
         """Start delivering to the enabled devices once the barrier is unsealed."""
-        if self._looking is None:
-            self._looking = asyncio.get_running_loop().create_task(self._run_maintenance(), name="audit")
+        if self._maintenance_task is None:
+            self._maintenance_task = asyncio.get_running_loop().create_task(self._run_maintenance(), name="audit")
 
     async def prepare_for_seal(self) -> None:
         """Send the latest links and drop the cached salts before the barrier is sealed."""
@@ -116,20 +116,20 @@ class AuditManager:
         await self.writer.close()
         with suppress(TimeoutError):
             async with asyncio.timeout(STOP_TIMEOUT_SECONDS):
-                for feeder in self.deliveries:
-                    if not feeder.refusal:
-                        await feeder.wait_until_delivered()
-        tasks = [task for _, task in self._feeders.values()]
-        if self._looking is not None:
-            tasks.append(self._looking)
+                for delivery in self.deliveries:
+                    if not delivery.last_error:
+                        await delivery.wait_until_delivered()
+        tasks = [task for _, task in self._deliveries.values()]
+        if self._maintenance_task is not None:
+            tasks.append(self._maintenance_task)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        for feeder, _ in self._feeders.values():
-            feeder.close(is_gone=False)
-        self._feeders.clear()
+        for delivery, _ in self._deliveries.values():
+            delivery.close(is_disabled=False)
+        self._deliveries.clear()
         if self._is_temporary:
-            shutil.rmtree(self.spool.folder, ignore_errors=True)
+            shutil.rmtree(self.spool.directory, ignore_errors=True)
 
     # --- devices
 
@@ -141,7 +141,7 @@ class AuditManager:
         if options.get("prefix") and not rules.allows_prefix:
             raise BadRequest("the configuration does not allow audit devices with a prefix: allow_audit_log_prefixing")
         parse_entry_format(options)
-        sink = create_sink(device.type, options, rules.folders)
+        sink = create_sink(device.type, options, rules.directories)
         require_free_path(device.path, self.table.all())
         if not parse_flag(options, "skip_test"):
             await asyncio.to_thread(_probe_sink, sink)
@@ -157,20 +157,20 @@ class AuditManager:
     def reload(self, rules: DeviceRestrictions) -> None:
         """Apply new restrictions, and reopen the files and connections of all devices, as log rotation requires."""
         self.rules = rules
-        for feeder, _ in self._feeders.values():
-            feeder.reopen()
+        for delivery, _ in self._deliveries.values():
+            delivery.reopen()
 
     @property
     def deliveries(self) -> list[DeviceDelivery]:
-        """Return the feeders, one for each enabled device."""
-        return [feeder for feeder, _ in self._feeders.values()]
+        """Return the deliveries, one for each enabled device."""
+        return [delivery for delivery, _ in self._deliveries.values()]
 
     # --- background work
 
     def _wake_deliveries(self) -> None:
-        """Wake the feeders, because new records are durable."""
-        for feeder, _ in self._feeders.values():
-            feeder.wake()
+        """Wake the deliveries, because new records are durable."""
+        for delivery, _ in self._deliveries.values():
+            delivery.wake()
         if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
             self._changed.set()
 
@@ -194,38 +194,41 @@ class AuditManager:
                     await self._changed.wait()
 
     def _reconcile_deliveries(self, devices: Mapping[str, AuditDevice]) -> None:
-        """Start feeders for newly enabled devices, restart failed ones, and stop those of disabled devices."""
+        """Start deliveries for newly enabled devices, restart failed ones, and stop those of disabled devices."""
         enabled = {device.uuid: device for device in devices.values()}
-        for uuid in self._feeders.keys() - enabled.keys():
-            feeder, task = self._feeders.pop(uuid)
+        for uuid in self._deliveries.keys() - enabled.keys():
+            delivery, task = self._deliveries.pop(uuid)
             task.cancel()
-            feeder.close(is_gone=True)
+            delivery.close(is_disabled=True)
             self.spool.drop_chain(uuid)
-            _log.info("audit device disabled", device=feeder.path, behind_seconds=round(feeder.lag_seconds))
+            _log.info("audit device disabled", device=delivery.path, behind_seconds=round(delivery.lag_seconds))
         for uuid, device in enabled.items():
-            running = self._feeders.get(uuid)
-            if running is not None and running[1].done():
-                _log.error("audit delivery task failed", device=device.path, error=str(running[1].exception())[:200])
-                running[0].close(is_gone=False)
-                running = None
-            if running is None:
+            current = self._deliveries.get(uuid)
+            if current is not None and current[1].done():
+                _log.error("audit delivery task failed", device=device.path, error=str(current[1].exception())[:200])
+                current[0].close(is_disabled=False)
+                current = None
+            if current is None:
                 self._start_device_delivery(device)
         self._loaded_devices = devices
         self._trim_spool()
 
     def _start_device_delivery(self, device: AuditDevice) -> None:
-        self.spool.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        feeder = DeviceDelivery(
-            device, lambda: create_sink(device.type, device.options, self.rules.folders), self.spool, self._trim_spool
+        self.spool.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        delivery = DeviceDelivery(
+            device,
+            lambda: create_sink(device.type, device.options, self.rules.directories),
+            self.spool,
+            self._trim_spool,
         )
-        task = asyncio.get_running_loop().create_task(feeder.run(), name=f"audit device {device.path}")
-        self._feeders[device.uuid] = feeder, task
+        task = asyncio.get_running_loop().create_task(delivery.run(), name=f"audit device {device.path}")
+        self._deliveries[device.uuid] = delivery, task
 
     def _trim_spool(self) -> None:
         """Delete the spool segments that every device has received."""
         if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
             return  # a newly enabled device may still need them
-        position = min((feeder.position for feeder, _ in self._feeders.values()), default=self.spool.end)
+        position = min((delivery.position for delivery, _ in self._deliveries.values()), default=self.spool.end)
         try:
             self.spool.delete_before(position)
         except OSError as error:
@@ -239,7 +242,7 @@ class AuditManager:
     async def _send_links(self) -> None:
         links = self._links
         if links and links != self._reported_links:
-            await self._tell(links)
+            await self._send_to_active(links)
             self._reported_links = links
 
 

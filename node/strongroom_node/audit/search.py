@@ -119,10 +119,10 @@ def get_searchable_file_path(device: AuditDevice) -> str:
     return path if device.type == "file" and path not in _NO_FILE else ""
 
 
-def search_device(device: AuditDevice, folders: AllowedDirectories, query: SearchQuery) -> SearchResult:
+def search_device(device: AuditDevice, directories: AllowedDirectories, query: SearchQuery) -> SearchResult:
     """Search this node's file of a device. This blocks, so run it on a thread. Failures are returned in `error`."""
     try:
-        root, components = folders.split_path(get_searchable_file_path(device))
+        root, components = directories.split_path(get_searchable_file_path(device))
         directory = open_subdirectory(root, components[:-1])
         try:
             file = os.open(components[-1], os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=directory)

@@ -28,7 +28,7 @@ SPOOL_BYTES_MAX: Final = 4 << 30
 FREE_BYTES_MIN: Final = 256 << 20
 """Disk space that the backlog must leave free, so that the cluster's log can still record a device's removal."""
 
-_PILED_BYTES: Final = 4 * SEGMENT_BYTES
+_BACKLOG_BYTES: Final = 4 * SEGMENT_BYTES
 _READ_BYTES: Final = 1 << 20
 _SUFFIX: Final = ".log"
 _FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -63,14 +63,14 @@ class Spool:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         *,
         volatile: bool = False,
         segment_bytes: int = SEGMENT_BYTES,
         bytes_max: int = SPOOL_BYTES_MAX,
     ) -> None:
         """Set up the spool without accessing the disk."""
-        self.folder = folder
+        self.directory = directory
         self.heads: dict[str, ChainHead] = {}
         """The durable chain heads by device. The dictionary is replaced, never mutated."""
         self.end = SpoolPosition()
@@ -84,14 +84,14 @@ class Spool:
         self._sizes_lock = Lock()
         self._file = -1
         self._is_torn = False
-        self._forgotten: set[str] = set()
+        self._dropped_chains: set[str] = set()
 
     # --- lifecycle
 
     def open(self) -> None:
         """Recover the segments of a previous process, or create the directory. Raises OSError."""
-        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        numbers = sorted(int(path.stem) for path in self.folder.glob(f"*{_SUFFIX}") if path.stem.isdigit())
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        numbers = sorted(int(path.stem) for path in self.directory.glob(f"*{_SUFFIX}") if path.stem.isdigit())
         self._sizes = {number: self._get_segment_path(number).stat().st_size for number in numbers}
         while numbers and not self._recover_segment(numbers[-1]):
             self._get_segment_path(numbers[-1]).unlink()  # a crash interrupted its creation
@@ -101,24 +101,24 @@ class Spool:
         """Recover the chain heads from a segment and truncate a torn write. Return False if the header is torn."""
         path = self._get_segment_path(number)
         raw = path.read_bytes()
-        good = at = raw.find(b"\n") + 1
-        if not good:
+        valid_end = offset = raw.find(b"\n") + 1
+        if not valid_end:
             return False
         try:
-            heads = msgspec.json.decode(raw[:good], type=dict[str, ChainHead])
+            heads = msgspec.json.decode(raw[:valid_end], type=dict[str, ChainHead])
         except msgspec.DecodeError:
             heads = {}  # a corrupt header must not lose the records after it
-        while end := raw.find(b"\n", at) + 1:
-            device, _, line = raw[at : end - 1].partition(b" ")
+        while end := raw.find(b"\n", offset) + 1:
+            device, _, line = raw[offset : end - 1].partition(b" ")
             record = chain.parse_chain_fields(line)
             if record is not None and chain.is_hash_valid(line, record):
                 heads[device.decode("ascii", "replace")] = ChainHead(record.chain, record.link)
-                good = end
-            at = end
-        if good < len(raw):
-            os.truncate(path, good)
-        self.heads, self.end = heads, SpoolPosition(number, good)
-        self._sizes[number] = good
+                valid_end = end
+            offset = end
+        if valid_end < len(raw):
+            os.truncate(path, valid_end)
+        self.heads, self.end = heads, SpoolPosition(number, valid_end)
+        self._sizes[number] = valid_end
         self._file = os.open(path, self._flags)
         return True
 
@@ -139,7 +139,7 @@ class Spool:
     def update_is_full(self) -> None:
         """Update `is_full` from the size of the spool and the free space."""
         size = self.size
-        self.is_full = size > self._bytes_max or (size > _PILED_BYTES and free_bytes(self.folder) < FREE_BYTES_MIN)
+        self.is_full = size > self._bytes_max or (size > _BACKLOG_BYTES and free_bytes(self.directory) < FREE_BYTES_MIN)
 
     def append(self, records: Iterable[tuple[str, bytes]]) -> None:
         """Chain records (a device ID and a JSON object each) and write them atomically and durably. Raises OSError."""
@@ -152,33 +152,33 @@ class Spool:
             bodies.setdefault(device, []).append(body)
         heads: dict[str, ChainHead] = {}
         data: list[bytes] = []
-        for device, some in bodies.items():
+        for device, device_bodies in bodies.items():
             head = self.heads.get(device) or ChainHead(random_bytes(8).hex())
-            lines, link = chain.extend_chain(head.id, head.link, some)
+            lines, link = chain.extend_chain(head.id, head.link, device_bodies)
             heads[device] = ChainHead(head.id, link)
-            mark = device.encode() + b" "
+            line_prefix = device.encode() + b" "
             for line in lines:
-                data += mark, line, b"\n"
+                data += line_prefix, line, b"\n"
         return EncodedRecords(b"".join(data), heads)
 
-    def write(self, chained: EncodedRecords) -> None:
+    def write(self, encoded: EncodedRecords) -> None:
         """Write records atomically and durably. Raises OSError."""
         self.update_is_full()
         if self._file < 0 or self.end.offset >= self._segment_bytes:
             self._start_segment()
-        self._append_data(chained.data)
-        self.heads = {**self.heads, **chained.heads}
+        self._append_data(encoded.data)
+        self.heads = {**self.heads, **encoded.heads}
 
     def _start_segment(self) -> None:
-        for device in self._forgotten & self.heads.keys():
+        for device in self._dropped_chains & self.heads.keys():
             self.heads = {device_id: head for device_id, head in self.heads.items() if device_id != device}
         number, header = self.end.segment + 1, msgspec.json.encode(self.heads) + b"\n"
-        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         path = self._get_segment_path(number)
         file = os.open(path, self._flags | os.O_CREAT | os.O_TRUNC, 0o600)
         try:
             _write_all(file, header)
-            sync_directory(self.folder)
+            sync_directory(self.directory)
         except OSError:
             os.close(file)
             path.unlink(missing_ok=True)
@@ -208,7 +208,7 @@ class Spool:
 
     def drop_chain(self, device: str) -> None:
         """Drop the chain of a disabled device when the next segment starts."""
-        self._forgotten.add(device)
+        self._dropped_chains.add(device)
 
     # --- delivery
 
@@ -217,12 +217,12 @@ class Spool:
         end = self.end
         with self._sizes_lock:
             position = max(position, SpoolPosition(min(self._sizes, default=0)))
-        mark = device.encode() + b" "
+        line_prefix = device.encode() + b" "
         while position < end:
             segment, offset = position
             raw = self._read_chunk(segment, offset, end.offset if segment == end.segment else None)
             if raw:
-                lines = [line[len(mark) : -1] for line in BytesIO(raw) if line.startswith(mark)]
+                lines = [line[len(line_prefix) : -1] for line in BytesIO(raw) if line.startswith(line_prefix)]
                 return lines, SpoolPosition(segment, offset + len(raw))
             position = SpoolPosition(segment + 1)
         return [], end
@@ -252,7 +252,7 @@ class Spool:
             self.update_is_full()
 
     def _get_segment_path(self, number: int) -> Path:
-        return self.folder / f"{number:016d}{_SUFFIX}"
+        return self.directory / f"{number:016d}{_SUFFIX}"
 
 
 def _write_all(file: int, data: bytes) -> None:

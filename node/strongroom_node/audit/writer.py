@@ -42,12 +42,12 @@ class SpoolWriter:
         self.write_seconds = ObservationRing()
         self._spool = spool
         self._on_written = on_written
-        self._waiting: list[tuple[str, bytes]] = []
+        self._batch: list[tuple[str, bytes]] = []
         self._future: WriteFuture | None = None
         self._writing: asyncio.Future[float] | None = None
         self._pace = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
-        self._failed_at = self._named_at = float("-inf")
+        self._failed_at = self._logged_at = float("-inf")
 
     @property
     def is_failing(self) -> bool:
@@ -57,10 +57,10 @@ class SpoolWriter:
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """See RecordWriter."""
         if self._spool.is_full and not is_urgent:
-            refused = WriteFuture()
-            refused.fail(self._report_failure("the spool is full: an audit device is not accepting records"))
-            return refused
-        self._waiting.extend(records)
+            rejected = WriteFuture()
+            rejected.fail(self._report_failure("the spool is full: an audit device is not accepting records"))
+            return rejected
+        self._batch.extend(records)
         future = self._future = self._future or WriteFuture()
         if self._writing is None:
             self._flush_batch()
@@ -77,15 +77,15 @@ class SpoolWriter:
         self._spool.close()
 
     def _flush_batch(self) -> None:
-        records, self._waiting = self._waiting, []
+        records, self._batch = self._batch, []
         future, self._future = self._future, None
         if future is None:
             return
         # Hash here rather than on the thread: both need the GIL, so the thread would gain nothing.
-        chained = self._spool.encode_records(records)
+        encoded = self._spool.encode_records(records)
         if not self._pace.is_slow:
             try:
-                seconds = self._write_to_spool(chained)
+                seconds = self._write_to_spool(encoded)
             except OSError as error:
                 future.fail(self._report_failure(str(error)))
             else:
@@ -93,19 +93,19 @@ class SpoolWriter:
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit")
-        self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._write_to_spool, chained)
+        self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._write_to_spool, encoded)
         self._writing.add_done_callback(partial(self._handle_write_result, future))
 
-    def _write_to_spool(self, chained: EncodedRecords) -> float:
+    def _write_to_spool(self, encoded: EncodedRecords) -> float:
         started_at = perf_counter()
-        self._spool.write(chained)
+        self._spool.write(encoded)
         return perf_counter() - started_at
 
-    def _handle_write_result(self, future: WriteFuture, writing: asyncio.Future[float]) -> None:
+    def _handle_write_result(self, future: WriteFuture, write_future: asyncio.Future[float]) -> None:
         self._writing = None
-        error = writing.exception()
+        error = write_future.exception()
         if error is None:
-            self._acknowledge_batch(future, writing.result())
+            self._acknowledge_batch(future, write_future.result())
         else:
             future.fail(self._report_failure(str(error)))
         self._flush_batch()
@@ -120,7 +120,7 @@ class SpoolWriter:
     def _report_failure(self, reason: str) -> RecordLost:
         """Record a failure, log it at most once per `FAILING_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
-        if now - self._named_at >= FAILING_SECONDS:
-            self._named_at = now
+        if now - self._logged_at >= FAILING_SECONDS:
+            self._logged_at = now
             _log.error("cannot write to the audit spool; rejecting requests", reason=reason[:200])
         return RecordLost(reason)

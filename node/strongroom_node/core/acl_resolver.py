@@ -58,16 +58,16 @@ class ACLResolver:
         """Return the store that holds an entity, for an engine's templates. Never use it to find policies."""
         return self._identity
 
-    def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:
-        """Return the caller's ACL. Unless `at_once` is set, raise PolicyNotCompiled if compiling would be slow.
+    def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
+        """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow.
 
-        Use `at_once` for requests that have passed the policy check, whose policies are already compiled.
+        Use `inline` for requests that have passed the policy check, whose policies are already compiled.
         """
         if entry.namespace != self._home:
             return NO_RULES  # its policy names mean something else here
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
-        return self._policies.get_acl(names, context, inline=at_once)
+        return self._policies.get_acl(names, context, inline=inline)
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
         """Return what `get_acl` compiles for a valid token, starting with its home."""
@@ -77,7 +77,7 @@ class ACLResolver:
     async def load_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
         """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""
         try:
-            return self.get_acl(entry, identity_policies, at_once=False)
+            return self.get_acl(entry, identity_policies, inline=False)
         except PolicyNotCompiled:
             pass
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None

@@ -70,9 +70,9 @@ class Components:
     expiration: ExpirationWorker
     connections: ExternalSystems
     wrapping: ResponseWrapper
-    engine_work: PoolShare
-    long_work: PoolShare
-    login_work: PoolShare
+    engine_pool: PoolShare
+    long_work_pool: PoolShare
+    login_pool: PoolShare
     watchers: WatchRegistry
     usage: NamespaceUsage
     sync: sync_store.SyncStore
@@ -107,7 +107,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     namespace, scope, config, now = links.namespace, links.scope, node.config, node.now
     mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), links.child_names)
     tenant = namespace.tenant
-    offload = PoolShare(node.policy_work, tenant).run
+    offload = PoolShare(node.policy_pool, tenant).run
     policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root, offload=offload, tenant=tenant)
     identity = IdentityStore(scope, now, node.entity_budget, links.list_ancestor_views("identity/"), tenant)
     index = LeaseIndex(scope, node.lease_pacer)
@@ -150,9 +150,9 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         expiration=expiration,
         connections=services.connections,
         wrapping=ResponseWrapper(scope, tokens, now, lambda: config.api_addr, wrapping_keys, links.find_wrapper),
-        engine_work=services.engine_work,
-        long_work=services.long_work,
-        login_work=services.login_work,
+        engine_pool=services.engine_pool,
+        long_work_pool=services.long_work_pool,
+        login_pool=services.login_pool,
         watchers=node.watchers,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
@@ -177,9 +177,9 @@ def _build_engine_services(
         now=node.now,
         mounts=mounts,
         policies=policies,
-        engine_work=PoolShare(node.engine_work, tokens.namespace.tenant),
-        long_work=PoolShare(node.long_work, tokens.namespace.tenant),
-        login_work=PoolShare(node.login_work, tokens.namespace.tenant),
+        engine_pool=PoolShare(node.engine_pool, tokens.namespace.tenant),
+        long_work_pool=PoolShare(node.long_work_pool, tokens.namespace.tenant),
+        login_pool=PoolShare(node.login_pool, tokens.namespace.tenant),
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
         intents=IntentStore(scope, index, tokens, node.now, node.require_primary, node.hold.require_no_hold),

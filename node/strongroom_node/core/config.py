@@ -31,7 +31,7 @@ class CoreConfig:
     retry_join: tuple[JoinTarget, ...] = ()
     joins_as_non_voter: bool = False
     snapshot_dirs: tuple[str, ...] = ()
-    folder: Path | None = None
+    data_directory: Path | None = None
     """The node's data directory; None if it stores no files."""
     tracks_usage: bool = True
     undo_window: float = 0.0

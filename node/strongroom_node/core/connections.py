@@ -138,14 +138,16 @@ class ExternalSystems:
         self._is_tenant = is_tenant
         self._metrics = metrics
         self._now = now
-        self._known: dict[tuple[str, str, str], ExternalSystem] = {}
+        self._systems: dict[tuple[str, str, str], ExternalSystem] = {}
 
     def get_system(self, mount: Mount, name: str) -> ExternalSystem:
         """Return the health tracker of a mount's system, creating it on first use."""
         key = mount.accessor, mount.path, name
-        system = self._known.get(key)
+        system = self._systems.get(key)
         if system is None:
-            system = self._known[key] = ExternalSystem(mount, name, self._metrics, self._now, is_tenant=self._is_tenant)
+            system = self._systems[key] = ExternalSystem(
+                mount, name, self._metrics, self._now, is_tenant=self._is_tenant
+            )
         return system
 
     def list_configured(self, router: Router) -> list[ConfiguredSystem]:
@@ -155,12 +157,15 @@ class ExternalSystems:
             for route in router.iter_routes()
             for name in _list_system_names(route)
         ]
-        self._known = {(each.mount.accessor, each.mount.path, each.name): each.system for each in systems}
+        self._systems = {
+            (configured.mount.accessor, configured.mount.path, configured.name): configured.system
+            for configured in systems
+        }
         return systems
 
     def clear(self) -> None:
         """Discard all trackers, because this node is no longer the active node."""
-        self._known.clear()
+        self._systems.clear()
 
 
 def _list_system_names(route: Route) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ async def set_up_development(seal_manager: SealManager, components: Components) 
     await seal_manager.unseal(UnsealBody(key=share))
     await components.tokens.revoke_by_value(init_keys["root_token"])
     await components.tokens.create_root(
-        token_id=components.config.dev_root_token, path="auth/token/create", display_name="token", leased=True
+        token_id=components.config.dev_root_token, path="auth/token/create", display_name="token", has_lease=True
     )
     await components.mounts.add(build_development_mount(components.now(), components.config.dev_kv_version))
     return share

@@ -87,11 +87,11 @@ class RequestDispatcher:
             await changes.wait_for_seen_writes()
         return response
 
-    async def _track_request(self, request: Request, work: RequestRunner) -> Response | None:
+    async def _track_request(self, request: Request, runner: RequestRunner) -> Response | None:
         self._in_flight[request.id] = (self._components.now(), request)
         started, response = time.perf_counter(), None
         try:
-            response = await work(request)
+            response = await runner(request)
         except WriteFenced as error:
             raise self._translate_fenced(request, error) from None
         except (RequestError, StorageError) as error:

@@ -23,8 +23,8 @@ def warn_of_ignored_fields(request: Request, declaration: Path, response: Respon
     A field that works in Vault turns a 204 into a 200, because Vault's clients show only the warnings of a body.
     """
     captures = declaration.captures
-    recognized = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
-    unrecognized = sorted(request.data.keys() - recognized)
+    recognized_names = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
+    unrecognized = sorted(request.data.keys() - recognized_names)
     warnings = [
         f"{name} has no effect: {field.description}"
         for name, field in declaration.fields.items()

@@ -81,7 +81,7 @@ class TakeoverHold:
         await self._store_state(TakeoverState(now))
 
     async def activate(self, now: float) -> None:
-        """End the hold for good. A repeated call changes nothing. Raises BadRequest without a takeover."""
+        """End the hold permanently. A repeated call changes nothing. Raises BadRequest without a takeover."""
         state = self.get_state()
         if state is None:
             raise BadRequest("there is nothing to activate: this cluster was not created by `operator takeover`")

@@ -60,8 +60,11 @@ class LoginProcessor:
                 address=request.remote_address,
                 changes=changes,
             )
-            needed = {"mfa_request_id": request_id, "mfa_constraints": self.gate.describe_requirement(enforcements)}
-            response.auth = Auth(mfa_requirement=needed)
+            requirement = {
+                "mfa_request_id": request_id,
+                "mfa_constraints": self.gate.describe_requirement(enforcements),
+            }
+            response.auth = Auth(mfa_requirement=requirement)
             response.warn(MFA_REQUIRED)
             return
         if enforcements:
@@ -132,8 +135,8 @@ class LoginProcessor:
         entity = identity.get_entity(entity_id)
         if entity is None:
             return match_enforcements(enforcements, mount, ())
-        direct, inherited = identity.list_group_ids(entity.id)
-        return match_enforcements(enforcements, mount, (entity.id, *entity.merged, *direct, *inherited))
+        direct_ids, inherited_ids = identity.list_group_ids(entity.id)
+        return match_enforcements(enforcements, mount, (entity.id, *entity.merged, *direct_ids, *inherited_ids))
 
     async def _require_mfa(
         self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str
@@ -148,11 +151,11 @@ class LoginProcessor:
         identity_policies = components.identity.get_policies(entity_id) if entity_id else ()
         mount = components.mounts.require_live(mount, path)
         context = LoginContext(path, mount.config.token_type, components.mounts.get_mount_ttl_limits(mount))
-        decided = draft_login_token(login, entity_id, identity_policies, context, components.now())
-        token, entry = await components.tokens.create(decided.entry)
+        draft = draft_login_token(login, entity_id, identity_policies, context, components.now())
+        token, entry = await components.tokens.create(draft.entry)
         components.usage.requests.count_login(entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
-        response.warnings.extend(decided.warnings)
+        response.warnings.extend(draft.warnings)
 
 
 def _bind_login(login: Login, mount: Mount, address: str) -> Login:

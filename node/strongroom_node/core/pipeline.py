@@ -97,7 +97,7 @@ class Pipeline:
                     await self._consume_token_use(request)
             self._check_quotas(request, route)
             if components.audit.is_enabled:
-                await components.audit.audit_request(request, acts=_has_side_effects(request, route))
+                await components.audit.audit_request(request, has_side_effects=_has_side_effects(request, route))
             response = await self._call_engine(request, route)
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._finish(request, route, response)
@@ -127,10 +127,10 @@ class Pipeline:
             return None
         declaration, request.fields = matched
         request.declaration = declaration
-        named = route.names.get(id(declaration))
-        if named is not None:  # canonicalize the path for audit records, leases and quotas
-            request.fields = named.read(request.fields)
-            path = mount.path + named.written(request.fields)
+        named_path = route.names.get(id(declaration))
+        if named_path is not None:  # canonicalize the path for audit records, leases and quotas
+            request.fields = named_path.read(request.fields)
+            path = mount.path + named_path.written(request.fields)
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
         return declaration
 
@@ -200,7 +200,7 @@ class Pipeline:
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
             acl, path = (
-                self._components.acl_resolver.get_acl(entry, request.identity_policies, at_once=False),
+                self._components.acl_resolver.get_acl(entry, request.identity_policies, inline=False),
                 request.path,
             )
         except PolicyNotCompiled:

@@ -54,10 +54,10 @@ class NodeServices:
         self.monotonic = monotonic
         self.hold = TakeoverHold(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
-        self.engine_work = ThreadPool("engine", ENGINE_THREADS)
-        self.long_work = ThreadPool("long", ENGINE_THREADS)
-        self.login_work = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count, reserves_threads=False)
-        self.policy_work = ThreadPool("policy", POLICY_THREADS)
+        self.engine_pool = ThreadPool("engine", ENGINE_THREADS)
+        self.long_work_pool = ThreadPool("long", ENGINE_THREADS)
+        self.login_pool = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count, reserves_threads=False)
+        self.policy_pool = ThreadPool("policy", POLICY_THREADS)
         self.installed_plugins = find_installed_plugins()
         self.path_tables: PathTables = {}
         self.closing_engines = BackgroundTasks()
@@ -82,7 +82,7 @@ class NodeServices:
 
     def close(self) -> None:
         """Stop the thread pools."""
-        self.engine_work.stop()
-        self.long_work.stop()
-        self.login_work.stop()
-        self.policy_work.stop()
+        self.engine_pool.stop()
+        self.long_work_pool.stop()
+        self.login_pool.stop()
+        self.policy_pool.stop()

@@ -35,9 +35,9 @@ class EngineServices:
     now: Callable[[], float]
     mounts: MountTable
     policies: PolicyStore
-    engine_work: PoolShare
-    long_work: PoolShare
-    login_work: PoolShare
+    engine_pool: PoolShare
+    long_work_pool: PoolShare
+    login_pool: PoolShare
     api_address: str
     undo_window: float
     intents: IntentStore
@@ -76,11 +76,11 @@ class MountSystemView:
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""
-        return (self._services.login_work if self._mount.is_auth else self._services.engine_work).run(work, *args)
+        return (self._services.login_pool if self._mount.is_auth else self._services.engine_pool).run(work, *args)
 
     def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in the pool for long work, so that it does not delay short work."""
-        return self._services.long_work.run(work, *args)
+        return self._services.long_work_pool.run(work, *args)
 
     def generate_password(self, policy: str) -> str:
         """Generate a password from the named password policy."""

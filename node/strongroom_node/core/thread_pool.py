@@ -52,25 +52,25 @@ class ThreadPool:
 
     One tenant may use half of the threads, and all tenants together leave one to the root namespace. Without
     `reserves_threads`, which suits short work, tenants may use every thread but take turns with all other callers.
-    `others` returns the number of other requests handled so far. While their rate is high, one thread stays idle.
+    `count_other_requests` returns a running total. While the rate of those requests is high, one thread stays idle.
     """
 
     def __init__(
-        self, name: str, threads: int, others: Callable[[], int] = int, *, reserves_threads: bool = True
+        self, name: str, threads: int, count_other_requests: Callable[[], int] = int, *, reserves_threads: bool = True
     ) -> None:
         """Create the pool. Threads start on demand."""
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
         self._threads = self._free = threads
-        self._turn = threading.Condition()
-        self._count_requests = others
-        self._last_sample = time.monotonic(), others()
+        self._slot_condition = threading.Condition()
+        self._count_requests = count_other_requests
+        self._last_sample = time.monotonic(), count_other_requests()
         self._reserved_threads = 0
         self._tenant_threads = max(1, threads // 2) if reserves_threads else threads
         self._all_tenants_threads = max(1, threads - 1) if reserves_threads else threads
         self._pending: Counter[str] = Counter()  # calls that are queued or running, by tenant
         self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
         self._tenant_lock = threading.Lock()  # guards the next two, because a thread submits its successor
-        self._held: dict[str, deque[_Job]] = {}  # the tenants' jobs that the executor has not received yet
+        self._deferred_jobs: dict[str, deque[_Job]] = {}  # the tenants' jobs that the executor has not received yet
         self._submitted: Counter[str] = Counter()
 
     @property
@@ -85,9 +85,13 @@ class ThreadPool:
         job: Future[T] = Future()
         if tenant:
             with self._tenant_lock:
-                held = [each for each in self._held.get(tenant, ()) if not each.future.cancelled()]
-                self._held[tenant] = deque([*held, _Job(job, partial(work, *args), tenant)])
-                self._submit_held_jobs()
+                deferred = [
+                    deferred_job
+                    for deferred_job in self._deferred_jobs.get(tenant, ())
+                    if not deferred_job.future.cancelled()
+                ]
+                self._deferred_jobs[tenant] = deque([*deferred, _Job(job, partial(work, *args), tenant)])
+                self._submit_deferred_jobs()
         else:
             job = self._pool.submit(self._run_in_slot, work, *args)
         self._jobs[task] = job
@@ -110,16 +114,16 @@ class ThreadPool:
         if is_full:
             raise Unavailable("too many password checks and key generations are queued; try again later")
 
-    def _submit_held_jobs(self) -> None:
+    def _submit_deferred_jobs(self) -> None:
         """Submit what the shares allow, first for the tenant with the fewest threads. Needs `_tenant_lock`."""
-        while self._held and self._submitted.total() < self._all_tenants_threads:
-            tenant = min(self._held, key=self._submitted.__getitem__)
+        while self._deferred_jobs and self._submitted.total() < self._all_tenants_threads:
+            tenant = min(self._deferred_jobs, key=self._submitted.__getitem__)
             if self._submitted[tenant] >= self._tenant_threads:
                 return
-            jobs = self._held.pop(tenant)
+            jobs = self._deferred_jobs.pop(tenant)
             job = jobs.popleft()
             if jobs:
-                self._held[tenant] = jobs  # at the end, so that tenants take turns
+                self._deferred_jobs[tenant] = jobs  # at the end, so that tenants take turns
             self._pool.submit(self._run_tenant_job, job)
             self._submitted[tenant] += 1
 
@@ -133,22 +137,22 @@ class ThreadPool:
         finally:
             with self._tenant_lock:
                 _decrement(self._submitted, job.tenant)
-                self._submit_held_jobs()
+                self._submit_deferred_jobs()
 
     def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:
         """Run work on the current pool thread as soon as a CPU slot is free."""
-        with self._turn:
-            self._turn.wait_for(lambda: self._free > self._count_reserved_threads())
+        with self._slot_condition:
+            self._slot_condition.wait_for(lambda: self._free > self._count_reserved_threads())
             self._free -= 1
         try:
             return work(*args)
         finally:
-            with self._turn:
+            with self._slot_condition:
                 self._free += 1
-                self._turn.notify()
+                self._slot_condition.notify()
 
     def _count_reserved_threads(self) -> int:
-        """Return how many threads stay idle, based on the recent request rate. The caller must hold `_turn`."""
+        """Return how many threads stay idle, based on the recent request rate. Needs `_slot_condition`."""
         (sampled_at, previous_count), now, request_count = self._last_sample, time.monotonic(), self._count_requests()
         if now - sampled_at >= _POLL_INTERVAL_SECONDS:
             self._reserved_threads = int(
@@ -166,7 +170,7 @@ class ThreadPool:
     def stop(self) -> None:
         """Cancel queued work and shut down without waiting for running work."""
         with self._tenant_lock:
-            self._held.clear()
+            self._deferred_jobs.clear()
             self._pool.shutdown(wait=False, cancel_futures=True)
         for job in self._jobs.values():
             job.cancel()

@@ -84,9 +84,9 @@ class CoreTokenSupport:
             await self._identity.sync_external_groups(route.mount, entry.entity_id, login.groups)
         return login.token
 
-    def start_tidy(self, what: str) -> bool:
+    def start_tidy(self, kind: str) -> bool:
         """Start a tidy operation for tokens or leases. Return False if one is already running."""
-        return self._expiration.start_tidy(what)
+        return self._expiration.start_tidy(kind)
 
 
 def declare_token_type(tokens: TokenStore, support: CoreTokenSupport) -> EngineType:

@@ -21,7 +21,7 @@ PREFIX: Final = "counters/"
 
 ERASE_BATCH_KEYS: Final = 1000
 
-_DATA_FOLDERS: Final = ("requests/", "reads/", "census/")
+_DATA_PREFIXES: Final = ("requests/", "reads/", "census/")
 _ERASED_KEY: Final = "erased"
 
 
@@ -82,12 +82,12 @@ class NamespaceUsage:
             {Group("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
         )
         for mount in tuple(filter(is_kv_mount, self._mounts.all().values())):
-            for folder in NAME_FOLDERS:
+            for prefix in NAME_FOLDERS:
                 view = self._open_view(mount.storage_prefix)
-                sizes[Group("secrets", mount.path)] += await count_keys(view, folder, delay_factor)
+                sizes[Group("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)
         return +sizes
 
-    # --- upkeep on the active node
+    # --- maintenance on the active node
 
     async def maintain(self) -> None:
         """Merge and expire counters, and take a census if one is due. Called only after new counters were stored."""
@@ -107,11 +107,11 @@ class NamespaceUsage:
         with self._view.transaction() as tx:
             tx.put(_ERASED_KEY, b"%d" % self._now())
         await tx.commit()
-        for folder in _DATA_FOLDERS:
+        for prefix in _DATA_PREFIXES:
             deleted = ERASE_BATCH_KEYS
             while deleted == ERASE_BATCH_KEYS:
                 with self._view.transaction() as tx:
-                    deleted = tx.delete_tree(folder, ERASE_BATCH_KEYS)
+                    deleted = tx.delete_tree(prefix, ERASE_BATCH_KEYS)
                 await tx.commit()
 
     def get_erase_time(self) -> int:

@@ -119,11 +119,11 @@ class ResponseWrapper:
                 raise BadRequest("error validating wrapping token: could not decode token in request body")
             if not token:
                 raise BadRequest("error validating wrapping token: empty token in request body")
-            plain = self.extract_token(token)
-            request.data["token"] = plain
+            inner_token = self.extract_token(token)
+            request.data["token"] = inner_token
         else:
-            plain = request.token = self.extract_token(request.token)
-        if (self._find_holder(plain) or self)._lookup_wrapping_entry(plain) is None:  # noqa: SLF001
+            inner_token = request.token = self.extract_token(request.token)
+        if (self._find_holder(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
             raise BadRequest(INVALID_TOKEN)
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
@@ -209,8 +209,8 @@ class ResponseWrapper:
         path of a token from a descendant or a sibling starts with its namespace.
         """
         if (holder := self._find_holder(token)) is not None:
-            foreign, prefix = holder.lookup(token), self._tokens.namespace.build_prefix(holder._tokens.namespace)  # noqa: SLF001
-            return msgspec.structs.replace(foreign, creation_path=prefix + foreign.creation_path)
+            holder_info, prefix = holder.lookup(token), self._tokens.namespace.build_prefix(holder._tokens.namespace)  # noqa: SLF001
+            return msgspec.structs.replace(holder_info, creation_path=prefix + holder_info.creation_path)
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)
@@ -252,11 +252,11 @@ class ResponseWrapper:
         stored_key = self._core.get_checked(SIGNING_KEY_PATH, decode_key)
         if stored_key is not None:
             return stored_key
-        fresh = ec.generate_private_key(ec.SECP521R1())
+        new_key = ec.generate_private_key(ec.SECP521R1())
         with self._core.transaction() as tx:
             packed = tx.get(SIGNING_KEY_PATH)
             if packed is None:
-                packed = encode_key(fresh)
+                packed = encode_key(new_key)
                 tx.put(SIGNING_KEY_PATH, packed)
         await tx.commit()
         return decode_key(packed)

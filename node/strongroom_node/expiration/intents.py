@@ -47,11 +47,11 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
     if mount is None:
         raise Internal("a lease needs a mount")
     granted = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
-    expire_time, ttl, last_moment = granted.expire_time, granted.ttl, 0.0
+    expire_time, ttl, expiry_limit = granted.expire_time, granted.ttl, 0.0
     if owner.type == "batch":
         # A batch token cannot be revoked, so its leases must not outlive it.
-        last_moment = owner.expire_time
-        expire_time, ttl = min(expire_time, last_moment), min(ttl, last_moment - now)
+        expiry_limit = owner.expire_time
+        expire_time, ttl = min(expire_time, expiry_limit), min(ttl, expiry_limit - now)
     path = request.path.rstrip("/")
     is_guest = owner.namespace != request.resolved_namespace.token_home
     lease = Lease(
@@ -65,7 +65,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expire_time=expire_time,
         ttl=ttl,
         max_ttl=secret.max_ttl,
-        last_moment=last_moment,
+        expiry_limit=expiry_limit,
         renewable=secret.renewable,
         due=expire_time,
         batch_origin=(GUEST_ORIGIN if is_guest else describe_origin(owner)) if owner.type == "batch" else None,
@@ -137,18 +137,18 @@ class LeaseIntent:
         pending_creation: PendingCreation,
         secret: Secret,
         warnings: list[str],
-        own: StorageView,
+        engine_view: StorageView,
         require_live: Callable[[], object],
         due_seconds: float,
     ) -> None:
-        """Create the intent without storing it. `own` is the engine's view."""
+        """Create the intent without storing it. `engine_view` is the engine's view."""
         self._intents = intents
         self._index = intents.index
         self._lease = lease
         self._pending_creation = pending_creation
         self._secret = secret
         self._warnings = warnings
-        self._own = own
+        self._engine_view = engine_view
         self._require_live = require_live
         self._due_seconds = due_seconds
         self._intent_lease: Lease | None = None
@@ -230,4 +230,4 @@ class LeaseIntent:
 
     def _write_engine_records(self, tx: Transaction, write: Write | None) -> None:
         if write is not None:
-            write(tx.at(self._own))
+            write(tx.at(self._engine_view))

@@ -17,9 +17,9 @@ FOREGROUND_DELAY_FACTOR: Final = 0.0
 
 
 async def iter_key_pages(
-    view: StorageView, path: str, rest: float = BACKGROUND_DELAY_FACTOR
+    view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR
 ) -> AsyncIterator[list[str]]:
-    """Yield the keys below a path in sorted pages. `rest` is BACKGROUND or AWAITED."""
+    """Yield the keys below a path in sorted pages. `delay_factor` is one of the two above."""
     after = ""
     while True:
         started_at = time.perf_counter()
@@ -29,12 +29,12 @@ async def iter_key_pages(
         if len(keys) < PAGE_SIZE:
             return
         after = keys[-1]
-        await asyncio.sleep((time.perf_counter() - started_at) * rest)
+        await asyncio.sleep((time.perf_counter() - started_at) * delay_factor)
 
 
-async def count_keys(view: StorageView, path: str, rest: float = BACKGROUND_DELAY_FACTOR) -> int:
+async def count_keys(view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR) -> int:
     """Count the keys below a path."""
     total = 0
-    async for keys in iter_key_pages(view, path, rest):
+    async for keys in iter_key_pages(view, path, delay_factor):
         total += len(keys)
     return total

@@ -25,15 +25,15 @@ CONCURRENT_REVOCATIONS_MAX: Final = 8
 
 
 RenewSecret = Callable[[Lease, float], Awaitable[Response | None]]
-ProlongSecret = Callable[[Lease, float], Awaitable[None]]
+ExtendExpiry = Callable[[Lease, float], Awaitable[None]]
 
 
-async def skip_prolong(_lease: Lease, _expire_time: float) -> None:
-    """Do nothing; the `prolong` callback for a secret that has no expiry apart from its lease."""
+async def skip_expiry_extension(_lease: Lease, _expire_time: float) -> None:
+    """Do nothing; the `extend_expiry` callback for a secret that has no expiry apart from its lease."""
 
 
 class LeaseStore:
-    """All leases of a namespace. `now` returns Unix seconds, and `pause` sleeps for a number of seconds."""
+    """All leases of a namespace. `now` returns Unix seconds, and `sleep` waits for a number of seconds."""
 
     def __init__(
         self,
@@ -42,11 +42,11 @@ class LeaseStore:
         tokens: TokenStore,
         now: Callable[[], float],
         secrets: SecretRevoker,
-        pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self.now = now
         self.secrets = secrets
-        self.removal = LeaseRevoker(index, now, secrets, pause)
+        self.revoker = LeaseRevoker(index, now, secrets, sleep)
         self._index = index
         self._view = scope.view("lease/")
         self._tokens = tokens
@@ -86,17 +86,17 @@ class LeaseStore:
         increment: float,
         renew_secret: RenewSecret,
         limits: Callable[[str], TTLLimits],
-        prolong: ProlongSecret = skip_prolong,
+        extend_expiry: ExtendExpiry = skip_expiry_extension,
     ) -> Response | None:
         """Renew a secret's lease. Raises BadRequest if it cannot be renewed.
 
         `renew_secret` calls the engine, which returns the new `Secret`. `limits` returns the limits of the mount that
-        serves a path. `prolong` extends the expiry in the external system before the new expiry is stored. After a
-        crash in between, the secret therefore lasts at least as long as its lease, whose expiry revokes it.
+        serves a path. `extend_expiry` extends the expiry in the external system before the new expiry is stored. After
+        a crash in between, the secret therefore lasts at least as long as its lease, whose expiry revokes it.
         """
         lock = self._renewals.setdefault(lease_id, asyncio.Lock())
         async with lock:  # concurrent renewals could leave different expiries here and in the external system
-            return await self._renew_lease(lease_id, increment, renew_secret, limits, prolong)
+            return await self._renew_lease(lease_id, increment, renew_secret, limits, extend_expiry)
 
     async def _renew_lease(
         self,
@@ -104,7 +104,7 @@ class LeaseStore:
         increment: float,
         renew_secret: RenewSecret,
         limits: Callable[[str], TTLLimits],
-        prolong: ProlongSecret,
+        extend_expiry: ExtendExpiry,
     ) -> Response | None:
         lease = self.get(lease_id)
         if lease is None:
@@ -116,10 +116,10 @@ class LeaseStore:
         now, secret = self.now(), response.secret
         requested = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
         granted = compute_ttl(requested, limits(lease.path), lease.issue_time, now)
-        expire_time = min(granted.expire_time, lease.last_moment) if lease.last_moment else granted.expire_time
-        ttl = min(granted.ttl, expire_time - now) if lease.last_moment else granted.ttl
+        expire_time = min(granted.expire_time, lease.expiry_limit) if lease.expiry_limit else granted.expire_time
+        ttl = min(granted.ttl, expire_time - now) if lease.expiry_limit else granted.ttl
         if expire_time > lease.expire_time:
-            await prolong(lease, expire_time)
+            await extend_expiry(lease, expire_time)
         with self._view.transaction() as tx:
             packed = tx.get("id/" + lease_id)
             if packed is None:
@@ -157,9 +157,9 @@ class LeaseStore:
         `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
         ClusterOnHold is raised even with `force`, which would abandon a secret that was never tried.
         """
-        while (running := self.removal.get_running_revocation(lease_id)) is not None:
+        while (revocation := self.revoker.get_running_revocation(lease_id)) is not None:
             # A revocation is already running, and a secret must not be revoked twice concurrently.
-            await asyncio.wait([running])
+            await asyncio.wait([revocation])
         lease = self.get_stored(lease_id)
         if lease is None:
             return
@@ -168,11 +168,11 @@ class LeaseStore:
             return
         if self.secrets.waits_for_activation(lease):
             raise ClusterOnHold
-        error = (await self.removal.revoke_batch([lease])).get(lease_id)
+        error = (await self.revoker.revoke_batch([lease])).get(lease_id)
         if error is not None:
             if not force:
                 raise error
-            await self.removal.delete_revoked([lease_id], force=True)
+            await self.revoker.delete_revoked([lease_id], force=True)
 
     async def schedule_revocation(self, *lease_ids: str) -> None:
         """Make leases due immediately, for the worker to revoke. Tokens are revoked before this returns."""
@@ -186,7 +186,7 @@ class LeaseStore:
             elif lease is not None:
                 self._index.expire(tx, lease, self.now(), even_irrevocable=True)
 
-        await self.removal.apply_paced(lease_ids, expire)
+        await self.revoker.apply_paced(lease_ids, expire)
         self._index.notify_due()
         await self._tokens.revoke(*tokens)
 
@@ -216,7 +216,7 @@ class LeaseStore:
         """
         after = ""
         while lease_ids := self._view.walk("id", after, PAGE_SIZE):
-            await self._index.turns.wait_for_slot()
+            await self._index.pacer.wait_for_slot()
             now = self.now()
             leases = [lease for lease_id in lease_ids if (lease := self.get_stored(lease_id)) is not None]
             self._index.evict_cached(leases)
@@ -234,11 +234,13 @@ class LeaseStore:
         await self._tokens.revoke(*(lease.token for lease in leases if lease.is_token))
         slots = asyncio.Semaphore(CONCURRENT_REVOCATIONS_MAX)
 
-        async def one(lease: Lease) -> None:
+        async def revoke_one(lease: Lease) -> None:
             async with slots:
                 await self.revoke(lease.id, force=force)
 
-        results = await asyncio.gather(*(one(lease) for lease in leases if not lease.is_token), return_exceptions=True)
+        results = await asyncio.gather(
+            *(revoke_one(lease) for lease in leases if not lease.is_token), return_exceptions=True
+        )
         for result in results:
             if isinstance(result, BaseException):
                 raise result

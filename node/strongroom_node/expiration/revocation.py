@@ -67,19 +67,19 @@ class SecretRevoker(Protocol):
 
 
 class LeaseRevoker:
-    """Revokes leases in steps that are safe to interrupt and repeat. `now` returns Unix seconds; `pause` sleeps."""
+    """Revokes leases in steps that are safe to interrupt and repeat. `now` returns Unix seconds."""
 
     def __init__(
         self,
         index: LeaseIndex,
         now: Callable[[], float],
         secrets: SecretRevoker,
-        pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._index = index
         self._now = now
         self._secrets = secrets
-        self._pause = pause
+        self._sleep = sleep
         self._running: dict[str, asyncio.Future[None]] = {}
 
     def get_running_revocation(self, lease_id: str) -> asyncio.Future[None] | None:
@@ -103,35 +103,35 @@ class LeaseRevoker:
         Skips leases that are already being revoked and, with `unchanged_only`, those that changed after they were read.
         `has_waited` means that the intents came from `claim_intents`. Raises StorageError if this node cannot continue.
         """
-        seen = [lease for lease in leases if lease.id not in self._running]
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._running.update((lease.id, done) for lease in seen)
+        candidates = [lease for lease in leases if lease.id not in self._running]
+        completion: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._running.update((lease.id, completion) for lease in candidates)
         try:
             before: dict[str, Lease] = {}
-            current = await self._claim_leases(seen, before, unchanged_only=unchanged_only)
+            current = await self._claim_leases(candidates, before, unchanged_only=unchanged_only)
             if not has_waited:
                 await self._wait_for_creation(current)
             errors = await self._revoke_secrets(current)
             await self.delete_revoked(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
             # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
-            refused = [
+            failed_leases = [
                 lease
                 for lease, error in zip(current, errors, strict=True)
                 if error is not None and not isinstance(error, OUTAGE_ERRORS) and lease.id in before
             ]
-            await self._restore_due_times(refused, before)
+            await self._restore_due_times(failed_leases, before)
         finally:
-            for lease in seen:
+            for lease in candidates:
                 del self._running[lease.id]
-            self._index.evict_cached(seen)
-            done.set_result(None)
+            self._index.evict_cached(candidates)
+            completion.set_result(None)
         for error in errors:
             if error is not None and is_fatal_error(error):
                 raise error
         return {lease.id: error for lease, error in zip(current, errors, strict=True)}
 
     async def _claim_leases(
-        self, seen: Sequence[Lease], before: dict[str, Lease], *, unchanged_only: bool
+        self, candidates: Sequence[Lease], before: dict[str, Lease], *, unchanged_only: bool
     ) -> list[Lease]:
         """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
 
@@ -154,23 +154,23 @@ class LeaseRevoker:
                 self._index.put(tx, lease, before[lease.id])
             current.append(lease)
 
-        await self.apply_paced(seen, claim)
+        await self.apply_paced(candidates, claim)
         return current
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
         """Wait even for intents that were claimed earlier: the node that claimed them may have stopped since."""
         wait_seconds = max((lease.intent.wait_seconds for lease in leases if lease.intent is not None), default=0.0)
         if wait_seconds:
-            await self._pause(wait_seconds)
+            await self._sleep(wait_seconds)
 
-    async def _restore_due_times(self, refused: Sequence[Lease], before: Mapping[str, Lease]) -> None:
+    async def _restore_due_times(self, failed_leases: Sequence[Lease], before: Mapping[str, Lease]) -> None:
         """Restore the previous due times of leases whose secrets could not be revoked."""
 
-        def leave(tx: Transaction, lease: Lease) -> None:
+        def restore(tx: Transaction, lease: Lease) -> None:
             if self._index.get_in_transaction(tx, lease.id) == lease:
                 self._index.put(tx, before[lease.id], lease)
 
-        await self.apply_paced(refused, leave)
+        await self.apply_paced(failed_leases, restore)
 
     # --- engines
 
@@ -205,8 +205,8 @@ class LeaseRevoker:
         With `force` no engine is called, not even to delete its stored records for the secrets.
         """
 
-        def forget(tx: Transaction, lease_ids: Sequence[str]) -> None:
-            gone = []
+        def delete_batch(tx: Transaction, lease_ids: Sequence[str]) -> None:
+            deleted_leases = []
             for lease_id in lease_ids:
                 lease = self._index.get_in_transaction(tx, lease_id)
                 if lease is None:
@@ -217,16 +217,16 @@ class LeaseRevoker:
                     self._index.put(tx, replace(lease, intent=pending_creation, due=due, is_held=False), lease)
                 else:
                     self._index.delete(tx, lease)
-                    gone.append(lease)
-            if gone and not force:
-                self._secrets.delete_records(tx, gone)
+                    deleted_leases.append(lease)
+            if deleted_leases and not force:
+                self._secrets.delete_records(tx, deleted_leases)
 
-        await self._change_in_slices(list(lease_ids), forget)
+        await self._change_in_slices(list(lease_ids), delete_batch)
 
     async def record_failures(self, errors: Mapping[str, str]) -> None:
         """Record the errors of failed revocations, and schedule their retries."""
 
-        def note(tx: Transaction, lease_id: str) -> None:
+        def record_failure(tx: Transaction, lease_id: str) -> None:
             lease = self._index.get_in_transaction(tx, lease_id)
             if lease is None:
                 return
@@ -242,32 +242,32 @@ class LeaseRevoker:
             )
             self._index.put(tx, changed, lease)
 
-        await self.apply_paced(list(errors), note)
+        await self.apply_paced(list(errors), record_failure)
 
     async def mark_held(self, leases: Iterable[Lease]) -> None:
         """Mark leases as held until their system can take them. This costs one write per lease and hour."""
-        now, held = self._now(), list(leases)
+        now, held_leases = self._now(), list(leases)
 
-        def hold(tx: Transaction, previous: Lease) -> None:
+        def mark_lease(tx: Transaction, previous: Lease) -> None:
             lease = self._index.get_in_transaction(tx, previous.id)
             if lease is not None and not (lease.is_held and lease.due > now):
                 self._index.put(tx, replace(lease, is_held=True, due=now + HELD_SECONDS), lease)
 
-        await self.apply_paced(held, hold)
-        self._index.evict_cached(held)
+        await self.apply_paced(held_leases, mark_lease)
+        self._index.evict_cached(held_leases)
 
     async def apply_paced(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
         """Apply `change` to each item, in paced transactions."""
 
-        def each(tx: Transaction, items: Sequence[T]) -> None:
+        def apply_to_slice(tx: Transaction, items: Sequence[T]) -> None:
             for item in items:
                 change(tx, item)
 
-        await self._change_in_slices(items, each)
+        await self._change_in_slices(items, apply_to_slice)
 
     async def _change_in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
         """Apply `change` to slices of the items, yielding to requests between slices."""
-        commits = CommitPipeline(self._index.turns)
+        commits = CommitPipeline(self._index.pacer)
         for start in range(0, len(items), SLICE_SIZE):
             await commits.wait_for_slot()
             with self._index.view.transaction() as tx:

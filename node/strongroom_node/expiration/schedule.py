@@ -39,8 +39,8 @@ def plan_revocations(page: list[DueEntry], now: float, limit: int) -> Revocation
     """Split the first `limit + 1` index entries, in time order, into those that are due and the next one."""
     due = tuple(entry for entry in page[:limit] if entry.at <= now)
     if len(due) < len(page):
-        following = page[len(due)]
-        return RevocationPlan(due, following.at, is_complete=following.at > now)
+        next_entry = page[len(due)]
+        return RevocationPlan(due, next_entry.at, is_complete=next_entry.at > now)
     return RevocationPlan(due, None, is_complete=True)
 
 
@@ -55,7 +55,7 @@ def compute_retry(attempts: int, now: float) -> tuple[float, bool]:
 class SystemQueue(Reachability):
     """The due leases of one external system, and its reachability. `now` is in Unix seconds."""
 
-    waiting: dict[str, Lease] = field(default_factory=dict)
+    queued: dict[str, Lease] = field(default_factory=dict)
     logged_at: float = 0.0
     lag_logged_at: float = 0.0
     cursor: str = ""
@@ -67,7 +67,7 @@ class SystemQueue(Reachability):
     @property
     def has_capacity(self) -> bool:
         """Return whether another lease may be queued."""
-        return not self.is_unreachable and len(self.waiting) < QUEUED_MAX
+        return not self.is_unreachable and len(self.queued) < QUEUED_MAX
 
     def get_batch_size(self, now: float) -> int:
         """Return how many leases may be revoked in the system now."""
@@ -78,13 +78,13 @@ class SystemQueue(Reachability):
     def take_batch(self, now: float) -> list[Lease]:
         """Dequeue the next batch: leases of one kind, with intents kept separate because only they must wait."""
         batch: list[Lease] = []
-        for lease in self.waiting.values():
+        for lease in self.queued.values():
             if len(batch) == self.get_batch_size(now):
                 break
             if not batch or _get_batch_key(lease) == _get_batch_key(batch[0]):
                 batch.append(lease)
         for lease in batch:
-            del self.waiting[lease.id]
+            del self.queued[lease.id]
         return batch
 
 

@@ -25,7 +25,7 @@ Holding a lease in the store costs more than revoking it, so a system that barel
 with each held lease. The wait is limited because it delays the leases of other systems.
 """
 
-QUICK_SECONDS: Final = 0.25
+RESPONSIVE_BATCH_SECONDS: Final = 0.25
 """A responsive system completes a batch within this time. The scan stops waiting for one that does not."""
 
 LOG_INTERVAL_SECONDS: Final = 60.0
@@ -49,14 +49,14 @@ class RevocationQueues:
         self._now = now
         self._queues: dict[str, SystemQueue] = {}
         self.running = BackgroundTasks()
-        self._known: set[str] = set()
-        self._waited: set[str] = set()  # IDs of intents that can be revoked without waiting again
+        self._queued_ids: set[str] = set()
+        self._waited_intent_ids: set[str] = set()  # IDs of intents that can be revoked without waiting again
         self._wait_seconds = CAPACITY_WAIT_SECONDS
         self._has_removed = asyncio.Event()
 
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease is queued here or is being revoked."""
-        return lease_id in self._known or self._removal.get_running_revocation(lease_id) is not None
+        return lease_id in self._queued_ids or self._removal.get_running_revocation(lease_id) is not None
 
     def try_enqueue(self, lease: Lease) -> bool:
         """Queue a due lease. Return False if it has to be held in the store instead."""
@@ -74,7 +74,7 @@ class RevocationQueues:
         queue = self._queues[key]
         self._start_worker(key, queue)
         try:
-            async with asyncio.timeout(QUICK_SECONDS):
+            async with asyncio.timeout(RESPONSIVE_BATCH_SECONDS):
                 while not queue.has_capacity and not queue.is_unreachable:
                     self._has_removed.clear()
                     await self._has_removed.wait()
@@ -84,27 +84,27 @@ class RevocationQueues:
         return self.try_enqueue(lease)
 
     def _enqueue_lease(self, queue: SystemQueue, lease: Lease) -> None:
-        queue.waiting[lease.id] = lease
-        self._known.add(lease.id)
+        queue.queued[lease.id] = lease
+        self._queued_ids.add(lease.id)
 
     async def count_due(self, key: str) -> int:
         """Return the number of due leases, queued or held, for the system with this key."""
-        held = await self._count_held(key)
+        held_count = await self._count_held(key)
         queue = self._queues.get(key)
-        return held + (0 if queue is None else len(queue.waiting))
+        return held_count + (0 if queue is None else len(queue.queued))
 
     async def _count_held(self, key: str) -> int:
         return await count_keys(self._index.view, f"held/{key}", FOREGROUND_DELAY_FACTOR)
 
     async def hold_leases(self, leases: Iterable[Lease]) -> None:
         """Hold leases in the store until their system has capacity for them."""
-        everything = list(leases)
-        for start in range(0, len(everything), HOLD_BATCH_SIZE):
-            await self._removal.mark_held(everything[start : start + HOLD_BATCH_SIZE])
+        all_leases = list(leases)
+        for start in range(0, len(all_leases), HOLD_BATCH_SIZE):
+            await self._removal.mark_held(all_leases[start : start + HOLD_BATCH_SIZE])
 
-    def start_workers(self, *, with_held: bool = True) -> None:
-        """Start a task for every system that has queued or, `with_held`, held leases, and no running task."""
-        for name in self._index.view.list_page("held") if with_held else ():
+    def start_workers(self, *, include_held: bool = True) -> None:
+        """Start a task for every system that has queued or, `include_held`, held leases, and no running task."""
+        for name in self._index.view.list_page("held") if include_held else ():
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
@@ -125,7 +125,7 @@ class RevocationQueues:
         is_empty = False
         try:
             while queue.get_batch_size(self._now()):
-                if not queue.waiting:
+                if not queue.queued:
                     await self._refill_queue(key, queue)
                 batch = queue.take_batch(self._now())
                 if not batch:
@@ -136,11 +136,11 @@ class RevocationQueues:
                     if not (batch := [lease for lease in batch if not self._must_wait_for_intent(lease)]):
                         continue
                 try:
-                    await self._index.turns.wait_for_slot()
+                    await self._index.pacer.wait_for_slot()
                     await self._warn_if_late(key, queue, batch)
                     results = await self._removal.revoke_batch(batch, unchanged_only=True, has_waited=True)
                 finally:
-                    self._known.difference_update(lease.id for lease in batch)
+                    self._queued_ids.difference_update(lease.id for lease in batch)
                 if not results:
                     break  # all have just changed; the next scan finds those still due
                 await self._record_results(queue, batch, results)
@@ -148,8 +148,8 @@ class RevocationQueues:
         except StorageError as error:
             _log.warning("expiration paused", error=type(error).__name__)
         finally:
-            self._known.difference_update(queue.waiting)
-            queue.waiting.clear()
+            self._queued_ids.difference_update(queue.queued)
+            queue.queued.clear()
             self._has_removed.set()
             if is_empty:
                 del self._queues[key]
@@ -159,7 +159,7 @@ class RevocationQueues:
         return (
             pending_creation is not None
             and pending_creation.wait_seconds > 0
-            and not (pending_creation.is_claimed and lease.id in self._waited)
+            and not (pending_creation.is_claimed and lease.id in self._waited_intent_ids)
         )
 
     async def _wait_for_intents(self, intents: list[Lease]) -> None:
@@ -168,12 +168,12 @@ class RevocationQueues:
         Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
         """
         try:
-            self._waited.update(lease.id for lease in await self._removal.claim_intents(intents))
+            self._waited_intent_ids.update(lease.id for lease in await self._removal.claim_intents(intents))
             self._index.notify_due()
         except StorageError as error:
             _log.warning("expiration paused", error=type(error).__name__)
         finally:
-            self._known.difference_update(lease.id for lease in intents)
+            self._queued_ids.difference_update(lease.id for lease in intents)
             self._index.evict_cached(intents)
 
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
@@ -182,7 +182,7 @@ class RevocationQueues:
         prefix, view = f"held/{key}", self._index.view
         names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)
         queue.cursor = names[-1] if names else ""
-        lost = []
+        unreadable_keys = []
         for name in names:
             lease_id = (view.get(f"{prefix}/{name}") or b"").decode()
             try:
@@ -190,23 +190,23 @@ class RevocationQueues:
             except DECODE_ERRORS:
                 lease = None
             if lease is None or not lease.is_held:
-                lost.append(name)
+                unreadable_keys.append(name)
             elif not self.has_lease(lease.id):
                 self._enqueue_lease(queue, lease)
-        if lost:
+        if unreadable_keys:
             with view.transaction() as tx:
-                for name in lost:
+                for name in unreadable_keys:
                     tx.delete(f"{prefix}/{name}")
             await tx.commit()
 
     async def _record_results(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
         """Store the outcome of a batch. If every lease in it hit an outage, mark the system as unreachable."""
-        silent = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGE_ERRORS)}
-        self._waited -= results.keys() - silent
-        if silent and len(silent) == len(results):
+        outage_ids = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGE_ERRORS)}
+        self._waited_intent_ids -= results.keys() - outage_ids
+        if outage_ids and len(outage_ids) == len(results):
             queue.record_unreachable(self._now())
-            await self.hold_leases([lease for lease in batch if lease.id in silent])
-            await self.hold_leases(queue.waiting.values())
+            await self.hold_leases([lease for lease in batch if lease.id in outage_ids])
+            await self.hold_leases(queue.queued.values())
             await self._log_outage(queue, batch[0], next(iter(results.values())))
             return
         queue.record_reachable()

@@ -157,41 +157,41 @@ class TaskRunner:
     async def _start_applied_tasks(self) -> float | None:
         after = ""
         while entries := self._tasks.view.walk("when", after, PAGE_SIZE):
-            moved: dict[str, Task | None] = {}
+            rescheduled: dict[str, Task | None] = {}
             for entry in entries:
-                at, key = parse_due_key(entry)
-                if at > self._now():
-                    await self._reschedule_tasks(moved)
-                    return at
+                due_time, key = parse_due_key(entry)
+                if due_time > self._now():
+                    await self._reschedule_tasks(rescheduled)
+                    return due_time
                 if key not in self.running:
-                    self._start_task(entry, key, moved)
-            await self._reschedule_tasks(moved)
+                    self._start_task(entry, key, rescheduled)
+            await self._reschedule_tasks(rescheduled)
             after = entries[-1]
         return None
 
-    def _start_task(self, entry: str, key: str, moved: dict[str, Task | None]) -> None:
-        """Start a task, or record in `moved` that its entry is postponed or stale."""
+    def _start_task(self, entry: str, key: str, rescheduled: dict[str, Task | None]) -> None:
+        """Start a task, or record in `rescheduled` that its entry is postponed or stale."""
         try:
             task = self._tasks.get(key)
         except DECODE_ERRORS:
             _log.error("task record is unreadable", task=key)
             task = None
         if task is None or build_due_key(task.at, key) != entry:
-            moved[entry] = None
+            rescheduled[entry] = None
             return
         system = f"{key.split('/', 1)[0]}/{task.system}"
         if self._busy[system] >= CONCURRENT_TASKS_MAX:
-            moved[entry] = replace(task, at=self._now() + BUSY_RETRY_SECONDS)
+            rescheduled[entry] = replace(task, at=self._now() + BUSY_RETRY_SECONDS)
             return
         self._busy[system] += 1
         self.running.begin(key, self._run_task(key, task, system))
 
-    async def _reschedule_tasks(self, moved: dict[str, Task | None]) -> None:
+    async def _reschedule_tasks(self, rescheduled: dict[str, Task | None]) -> None:
         """Reschedule tasks. None marks a stale index entry, which is deleted."""
-        if not moved:
+        if not rescheduled:
             return
         with self._tasks.view.transaction() as tx:
-            for entry, task in moved.items():
+            for entry, task in rescheduled.items():
                 if task is None:
                     tx.delete("when/" + entry)
                 else:
@@ -203,8 +203,8 @@ class TaskRunner:
         try:
             after: Task | None
             try:
-                at = await self._run(accessor, kind, name)
-                after = None if at is None else Task(at=at, system=task.system)
+                due_time = await self._run(accessor, kind, name)
+                after = None if due_time is None else Task(at=due_time, system=task.system)
             except OUTAGE_ERRORS as error:
                 after = replace(
                     task, at=self._now() + UNREACHABLE_RETRY_SECONDS, error=str(error)[:ERROR_CHARACTERS_MAX]
@@ -214,8 +214,8 @@ class TaskRunner:
                     raise
                 attempts = task.attempts + 1
                 _log.warning("task failed", task=key, attempts=attempts, error=type(error).__name__)
-                at, text = self._now() + RETRY_BACKOFF.compute_delay(attempts), str(error)[:ERROR_CHARACTERS_MAX]
-                after = replace(task, at=at, attempts=attempts, error=text)
+                due_time, text = self._now() + RETRY_BACKOFF.compute_delay(attempts), str(error)[:ERROR_CHARACTERS_MAX]
+                after = replace(task, at=due_time, attempts=attempts, error=text)
             await self._store_outcome(key, task, after)
         except StorageError as error:
             _log.warning("task paused", task=key, error=type(error).__name__)

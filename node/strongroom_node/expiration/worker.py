@@ -56,7 +56,7 @@ class ExpirationWorker:
         self._index = index
         self._tasks = tasks
         self._now = now
-        self.systems = RevocationQueues(index, leases.removal, now)
+        self.systems = RevocationQueues(index, leases.revoker, now)
         self._tidy = LeaseTidy(leases, tokens, index)
         self._wake = asyncio.Event()
         self._sleeps_until = float("-inf")
@@ -148,13 +148,13 @@ class ExpirationWorker:
             if not expired or expired == first:
                 break  # a repeated entry could not even be rescheduled
             first = expired  # the leases of the revoked tokens are now due
-        self.systems.start_workers(with_held=not self._leases.secrets.is_on_hold())
+        self.systems.start_workers(include_held=not self._leases.secrets.is_on_hold())
         times = (
             next_at,
             self.systems.get_next_probe_time(),
             await self._tasks.start_due_tasks() if with_tasks else None,
         )
-        return min((at for at in times if at is not None), default=None)
+        return min((due_time for due_time in times if due_time is not None), default=None)
 
     async def _process_due_entries(self) -> tuple[str, float | None]:
         """Process the due entries once. Return the index key of the first due token, and the next due time."""
@@ -169,17 +169,17 @@ class ExpirationWorker:
             if plan.is_complete:
                 return first, plan.next_at
             after = plan.due[-1].key
-            await self._index.turns.wait_for_slot()
+            await self._index.pacer.wait_for_slot()
 
     # --- tokens
 
-    async def _revoke_due_tokens(self, dues: list[DueEntry]) -> None:
-        stale, expired, damaged = [], [], []
-        for due in dues:
+    async def _revoke_due_tokens(self, due_entries: list[DueEntry]) -> None:
+        stale, expired, corrupt_entries = [], [], []
+        for due in due_entries:
             try:
                 entry = self._tokens.get_stored(due.token)
             except DECODE_ERRORS:
-                damaged.append(due)
+                corrupt_entries.append(due)
                 continue
             if entry is None or not entry.due or build_due_key(entry.due, build_due_name(entry)) != due.key:
                 stale.append(due)
@@ -189,7 +189,7 @@ class ExpirationWorker:
                 expired.append(due)
         await self._delete_stale_entries(stale)
         if expired:
-            await self._index.turns.wait_for_slot()
+            await self._index.pacer.wait_for_slot()
         try:
             await self._tokens.revoke(*(due.token for due in expired))
         except DECODE_ERRORS:
@@ -197,20 +197,20 @@ class ExpirationWorker:
                 try:
                     await self._tokens.revoke(due.token)
                 except DECODE_ERRORS:
-                    damaged.append(due)
-        await self._postpone_corrupt_entries(damaged)
+                    corrupt_entries.append(due)
+        await self._postpone_corrupt_entries(corrupt_entries)
 
     # --- secrets
 
-    async def _queue_due_secrets(self, dues: list[DueEntry]) -> None:
-        stale, held, damaged = [], [], []
-        for due in dues:
+    async def _queue_due_secrets(self, due_entries: list[DueEntry]) -> None:
+        stale, held, corrupt_entries = [], [], []
+        for due in due_entries:
             if self.systems.has_lease(due.lease_id):
                 continue
             try:
                 lease = self._index.get_lease(due.lease_id)
             except DECODE_ERRORS:
-                damaged.append(due)
+                corrupt_entries.append(due)
                 continue
             if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due.key:
                 stale.append(due)
@@ -219,7 +219,7 @@ class ExpirationWorker:
             ):
                 held.append(lease)
         await self._delete_stale_entries(stale)
-        await self._postpone_corrupt_entries(damaged)
+        await self._postpone_corrupt_entries(corrupt_entries)
         if held:
             await self.systems.hold_leases(held)
 
@@ -231,15 +231,15 @@ class ExpirationWorker:
                 self._index.delete_due_entry(tx, due)
         await tx.commit()
 
-    async def _postpone_corrupt_entries(self, damaged: list[DueEntry]) -> None:
+    async def _postpone_corrupt_entries(self, corrupt_entries: list[DueEntry]) -> None:
         """Postpone entries whose records are corrupt, so that they do not block other revocations.
 
         Once a record has been restored, `sys/leases/tidy` returns its lease to the correct due time.
         """
-        if not damaged:
+        if not corrupt_entries:
             return
         with self._index.view.transaction() as tx:
-            for due in damaged:
+            for due in corrupt_entries:
                 _log.error("lease record is unreadable; revocation postponed", lease_id=due.lease_id)
                 self._index.delete_due_entry(tx, due)
                 self._index.set_due(tx, due.lease_id, 0.0, self._now() + CORRUPT_RETRY_SECONDS, due.token)
@@ -253,9 +253,9 @@ class ExpirationWorker:
             _log.info("tidy finished", what=kind, removed=removed)
             del self._tidying[kind]
 
-    def _on_entry_added(self, at: float) -> None:
-        self._earliest = min(self._earliest, at)
-        if at < self._sleeps_until:
+    def _on_entry_added(self, due_time: float) -> None:
+        self._earliest = min(self._earliest, due_time)
+        if due_time < self._sleeps_until:
             self._wake.set()
 
     async def _sleep_until_due(self, next_at: float | None) -> None:

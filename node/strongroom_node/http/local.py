@@ -105,12 +105,12 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     """Handle `sys/storage/raft/join`: join this uninitialized node to a cluster."""
     if head.method not in {"POST", "PUT"}:
         raise WireError(405, verbs=["POST", "PUT"])
-    joining = core.cluster.joining
-    if joining is None:
+    joiner = core.cluster.joiner
+    if joiner is None:
         raise WireError(400, "raft storage is not in use")
     was_member = core.seal_manager.is_initialized
     response = build_json_response(
-        await joining.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
+        await joiner.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
     )
     return response.adding({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else response
 

@@ -119,7 +119,7 @@ class PeerRequests:
             case "echo":
                 await peers.handle_echo(forwarded.peer, forwarded.payload)
             case "audit":
-                await self._core.auditing.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
+                await self._core.audit_manager.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
             case usage_service.COUNTERS_KIND:
                 await self._core.usage.handle_peer_counters(forwarded.payload)
             case sites.LINK_KIND:

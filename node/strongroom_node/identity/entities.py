@@ -87,10 +87,10 @@ def delete(tx: Transaction, entity: Entity) -> None:
 
 def put_alias(tx: Transaction, entity: Entity, alias: Alias, now: int) -> Entity:
     """Add an alias to an entity, or replace the alias that has the same ID."""
-    others = tuple(other for other in entity.aliases if other.id != alias.id)
-    if any(other.mount_accessor == alias.mount_accessor for other in others):
+    other_aliases = tuple(other for other in entity.aliases if other.id != alias.id)
+    if any(other.mount_accessor == alias.mount_accessor for other in other_aliases):
         raise BadRequest("Alias already exists for requested entity and mount accessor")
-    after = msgspec.structs.replace(entity, aliases=(*others, alias), updated=now)
+    after = msgspec.structs.replace(entity, aliases=(*other_aliases, alias), updated=now)
     put(tx, get(tx, entity.id), after)
     return after
 
@@ -103,15 +103,17 @@ def remove_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> En
     return after
 
 
-def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: frozenset[str], now: int) -> Entity:
+def merge(
+    tx: Transaction, target: Entity, sources: Sequence[Entity], kept_alias_ids: frozenset[str], now: int
+) -> Entity:
     """Merge the source entities into the target, so that their IDs resolve to the target.
 
-    If two entities have an alias on the same mount, the alias whose ID is in `keep` is retained. Raises BadRequest
-    unless exactly one of the two is in `keep`.
+    If two entities have an alias on the same mount, the alias whose ID is in `kept_alias_ids` is retained. Raises
+    BadRequest unless exactly one of the two is in `kept_alias_ids`.
     """
     before = target
     for source in sources:
-        aliases = _merge_aliases(target, source, keep, now)
+        aliases = _merge_aliases(target, source, kept_alias_ids, now)
         for group_id in groups.list_direct_groups(tx, source.id):
             groups.add_member(tx, group_id, target.id)
         delete(tx, source)
@@ -124,16 +126,16 @@ def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: froz
     return target
 
 
-def _merge_aliases(target: Entity, source: Entity, keep: frozenset[str], now: int) -> tuple[Alias, ...]:
+def _merge_aliases(target: Entity, source: Entity, kept_alias_ids: frozenset[str], now: int) -> tuple[Alias, ...]:
     aliases = {alias.mount_accessor: alias for alias in target.aliases}
     for alias in source.aliases:
-        rival = aliases.get(alias.mount_accessor)
-        if rival is not None and (rival.id in keep) == (alias.id in keep):
+        conflicting_alias = aliases.get(alias.mount_accessor)
+        if conflicting_alias is not None and (conflicting_alias.id in kept_alias_ids) == (alias.id in kept_alias_ids):
             raise BadRequest(
                 "the entities to be merged have aliases of the same mount: repeat the request naming exactly one alias "
                 f"ID of the mount {alias.mount_accessor} in 'conflicting_alias_ids_to_keep'"
             )
-        if rival is None or alias.id in keep:
+        if conflicting_alias is None or alias.id in kept_alias_ids:
             aliases[alias.mount_accessor] = msgspec.structs.replace(
                 alias, owner=target.id, updated=now, merged_from=(*alias.merged_from, source.id)
             )

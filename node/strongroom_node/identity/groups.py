@@ -116,14 +116,14 @@ def list_ancestors(source: IndexReader, group_ids: Iterable[str]) -> list[str]:
 
     One of the input groups is included only if it is an ancestor of another.
     """
-    above: set[str] = set()
+    ancestor_ids: set[str] = set()
     pending = list(group_ids)
     while pending:
         for parent in list_parents(source, pending.pop()):
-            if parent not in above:
-                above.add(parent)
+            if parent not in ancestor_ids:
+                ancestor_ids.add(parent)
                 pending.append(parent)
-    return sorted(above)
+    return sorted(ancestor_ids)
 
 
 def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
@@ -162,8 +162,8 @@ MemberChange = tuple[str, bool]
 def compute_member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[str]) -> list[MemberChange]:
     """Return the changes that set a group's members to exactly these entities: removals first, then additions."""
     desired, current = set(entity_ids), set(list_members(tx, group_id))
-    left, joined = sorted(current - desired), sorted(desired - current)
-    return [*((entity_id, False) for entity_id in left), *((entity_id, True) for entity_id in joined)]
+    removed_ids, added_ids = sorted(current - desired), sorted(desired - current)
+    return [*((entity_id, False) for entity_id in removed_ids), *((entity_id, True) for entity_id in added_ids)]
 
 
 def change_members(
@@ -208,11 +208,11 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
     Raises BadRequest if that would create a cycle or give a group too many ancestors.
     """
     desired, current = set(child_ids), set(list_children(tx, group_id))
-    above = {group_id, *list_ancestors(tx, [group_id])}
+    ancestor_ids = {group_id, *list_ancestors(tx, [group_id])}
     for child in sorted(desired - current):
-        if child in above:
+        if child in ancestor_ids:
             raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
-        if len(above.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
+        if len(ancestor_ids.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would be in more than {GROUPS_MAX} groups, which is the limit')
         link_child(tx, group_id, child)
     for child in sorted(current - desired):
@@ -245,10 +245,10 @@ def compute_external_changes(
 
 def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
     """Set an entity's external group memberships for a mount to exactly the groups that the mount reports."""
-    joined, left = compute_external_changes(tx, accessor, entity_id, names)
-    for group_id in left:
+    joined_ids, left_ids = compute_external_changes(tx, accessor, entity_id, names)
+    for group_id in left_ids:
         remove_member(tx, group_id, entity_id)
-    for group_id in joined:
+    for group_id in joined_ids:
         add_member(tx, group_id, entity_id)
 
 

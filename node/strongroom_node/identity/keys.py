@@ -64,8 +64,8 @@ def lowercase_name(text: str) -> str:
 
 def _lowercase_character(character: str) -> str:
     """Lowercase a character only if that is reversible: the Kelvin sign would become `k` and match another user."""
-    lower = character.lower()
-    return lower if lower.upper() == character else character
+    lowercase = character.lower()
+    return lowercase if lowercase.upper() == character else character
 
 
 def is_uuid(text: str) -> bool:

@@ -113,8 +113,8 @@ class _UserTable(Generic[T]):
         self._by_namespace.setdefault(namespace_id, OrderedDict())[user] = value
         self.size += 1
         if self.size > self.entries_max:
-            largest, users = max(self._by_namespace.items(), key=lambda item: len(item[1]))
-            self.pop(largest, next(iter(users)))
+            largest_id, users = max(self._by_namespace.items(), key=lambda item: len(item[1]))
+            self.pop(largest_id, next(iter(users)))
 
 
 class LockoutTables:
@@ -131,7 +131,11 @@ class LockoutTables:
     def count_locked(self, now: float) -> int:
         """Count the locked-out users of all namespaces."""
         locked = self.locked
-        return sum(until > now for each in locked.list_namespace_ids() for until in locked.get_users(each).values())
+        return sum(
+            until > now
+            for namespace_id in locked.list_namespace_ids()
+            for until in locked.get_users(namespace_id).values()
+        )
 
 
 class UserLockout:
@@ -218,8 +222,10 @@ class UserLockout:
     def _lock_user(self, user: User, until: float, now: float) -> None:
         locked, namespace_id = self._locked, self._namespace_id
         if locked.size >= locked.entries_max:
-            for old in [old for old, end in locked.get_users(namespace_id).items() if end <= now]:
-                locked.pop(namespace_id, old)
+            for expired_user in [
+                expired_user for expired_user, end in locked.get_users(namespace_id).items() if end <= now
+            ]:
+                locked.pop(namespace_id, expired_user)
         locked.put(namespace_id, user, until)
 
 

@@ -26,7 +26,7 @@ ENTITY_CACHE_BYTES_MAX: Final = 64 << 20
 """The budget for each `ResolvedEntity` with its inputs: 20,000 entities with one alias and a few groups."""
 _ENTITY_BYTES: Final = 1000
 """The memory of a cache entry without its template values and policy names."""
-_PAGE: Final = 500
+_DELETE_BATCH_SIZE: Final = 500
 """Number of aliases that one transaction deletes."""
 
 _log = structlog.get_logger("identity")
@@ -55,12 +55,12 @@ _UNKNOWN_ENTITY: Final = ResolvedEntity(is_active=False)
 class _CacheEntry:
     """A cached `ResolvedEntity` with the inputs it was computed from; valid at `generation`."""
 
-    __slots__ = ("entity", "generation", "joined", "standing")
+    __slots__ = ("entity", "generation", "membership_index", "resolved")
 
-    def __init__(self, entity: Entity | None, joined: int, resolved: ResolvedEntity) -> None:
+    def __init__(self, entity: Entity | None, membership_index: int, resolved: ResolvedEntity) -> None:
         self.entity = entity
-        self.joined = joined
-        self.standing = resolved
+        self.membership_index = membership_index
+        self.resolved = resolved
         self.generation = -1
 
 
@@ -94,7 +94,7 @@ class IdentityStore:
         self.view = scope.view("identity/")
         self.mfa = MFAStore(scope, now)
         self._clock = now
-        self._standings: dict[str, _CacheEntry] = {}
+        self._cache: dict[str, _CacheEntry] = {}
         self._epoch = self._generation = self._groups_generation = -1
 
     def now(self) -> int:
@@ -189,8 +189,8 @@ class IdentityStore:
         """
         if entities.get_by_alias(tx, mount.accessor, name) is not None:
             return
-        for former in former_names:
-            entity = entities.get_by_alias(tx, mount.accessor, former)
+        for former_name in former_names:
+            entity = entities.get_by_alias(tx, mount.accessor, former_name)
             alias = None if entity is None else entity.get_alias(mount.accessor)
             if (
                 entity is not None
@@ -236,7 +236,7 @@ class IdentityStore:
         """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""
         while self.view.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=1):
             with self.view.transaction() as tx:
-                for name in tx.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=_PAGE):
+                for name in tx.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=_DELETE_BATCH_SIZE):
                     path = f"{keys.ALIAS_NAME}{accessor}/{name}"
                     alias_id, entity_id = keys.unpack_pair(tx.get(path) or b"")
                     tx.delete(path)
@@ -246,7 +246,7 @@ class IdentityStore:
             await tx.commit()
         while self.view.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=1):
             with self.view.transaction() as tx:
-                for name in tx.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=_PAGE):
+                for name in tx.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=_DELETE_BATCH_SIZE):
                     path = f"{keys.GROUP_ALIAS_NAME}{accessor}/{name}"
                     group = groups.get(tx, keys.unpack_pair(tx.get(path) or b"")[1])
                     tx.delete(path)
@@ -324,8 +324,8 @@ class IdentityStore:
 
     def list_groups(self, entity_id: str) -> list[Group]:
         """Return all direct and inherited groups of an entity."""
-        direct, inherited = self.list_group_ids(entity_id)
-        return [group for group_id in (*direct, *inherited) if (group := self.get_group(group_id)) is not None]
+        direct_ids, inherited_ids = self.list_group_ids(entity_id)
+        return [group for group_id in (*direct_ids, *inherited_ids) if (group := self.get_group(group_id)) is not None]
 
     # --- cached entity status ------------------------------------------------------------------------
 
@@ -342,10 +342,10 @@ class IdentityStore:
         if cached is not None and cached[0] is guest and cached[1] == generations:
             return cached[2]
         group_ids = list_guest_group_ids(self.view, guest)
-        joined = [group for group_id in group_ids if (group := self.get_group(group_id)) is not None]
-        if joined:
-            context = replace(context, groups=(*context.groups, *map(_build_group_context, joined)))
-        policies = tuple(sorted({name for group in joined for name in group.policies or ()}))
+        member_groups = [group for group_id in group_ids if (group := self.get_group(group_id)) is not None]
+        if member_groups:
+            context = replace(context, groups=(*context.groups, *map(_build_group_context, member_groups)))
+        policies = tuple(sorted({name for group in member_groups for name in group.policies or ()}))
         resolved = replace(guest, policies=policies, context=context)
         self._budget.put(
             self._guests, context.id, (guest, generations, resolved), resolved.estimate_bytes(), self._tenant
@@ -358,19 +358,21 @@ class IdentityStore:
         if epoch != self._epoch:
             groups_generation = self._scope.generation("groups")
             if groups_generation != self._groups_generation:
-                self._standings.clear()
+                self._cache.clear()
             self._epoch, self._groups_generation = epoch, groups_generation
             self._generation = self._scope.generation("identity")
-        cached = self._standings.get(entity_id)
+        cached = self._cache.get(entity_id)
         if cached is not None and cached.generation == self._generation:
-            return cached.standing
+            return cached.resolved
         entity = self.get_entity(entity_id)
-        joined = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
-        if cached is None or cached.entity is not entity or cached.joined != joined:
-            cached = _CacheEntry(entity, joined, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity))
-            self._budget.put(self._standings, entity_id, cached, cached.standing.estimate_bytes(), self._tenant)
+        membership_index = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
+        if cached is None or cached.entity is not entity or cached.membership_index != membership_index:
+            cached = _CacheEntry(
+                entity, membership_index, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity)
+            )
+            self._budget.put(self._cache, entity_id, cached, cached.resolved.estimate_bytes(), self._tenant)
         cached.generation = self._generation
-        return cached.standing
+        return cached.resolved
 
     def _resolve_entity(self, entity: Entity) -> ResolvedEntity:
         entity_groups = self.list_groups(entity.id)
@@ -400,10 +402,12 @@ def list_guest_group_ids(view: StorageView, guest: ResolvedEntity) -> list[str]:
     if guest.context is None:
         return []
     entity_ids = (guest.context.id, *guest.merged_ids)
-    direct = {group_id for entity_id in entity_ids for group_id in groups.list_direct_groups(view, entity_id)}
+    direct_ids = {group_id for entity_id in entity_ids for group_id in groups.list_direct_groups(view, entity_id)}
     if not view.list_page(keys.GROUP_PARENT, limit=1):  # saves one seek for each of the entity's groups
-        return sorted(direct)
-    return sorted(direct.union(groups.list_ancestors(view, [*direct, *(group.id for group in guest.context.groups)])))
+        return sorted(direct_ids)
+    return sorted(
+        direct_ids.union(groups.list_ancestors(view, [*direct_ids, *(group.id for group in guest.context.groups)]))
+    )
 
 
 def _build_group_context(group: Group) -> GroupContext:

@@ -48,9 +48,9 @@ class DueEntry:
     key: str
 
 
-def build_due_key(at: float, lease_id: str) -> str:
+def build_due_key(due_time: float, lease_id: str) -> str:
     """Return the key below `due/`. Times are rounded up, so that nothing is due before it has expired."""
-    return f"{math.ceil(at * _MILLISECONDS):0{_DIGITS}x}/{lease_id}"
+    return f"{math.ceil(due_time * _MILLISECONDS):0{_DIGITS}x}/{lease_id}"
 
 
 def parse_due_key(key: str) -> tuple[float, str]:
@@ -74,9 +74,9 @@ def list_storage_keys(lease: Lease) -> list[str]:
 
 def build_records(lease: Lease) -> dict[str, bytes]:
     """Return all records of a secret's lease by key. An index entry holds the lease ID unless its key does."""
-    lease_key, *others = list_storage_keys(lease)
+    lease_key, *index_keys = list_storage_keys(lease)
     return {lease_key: encode_lease(lease)} | {
-        key: lease.id.encode() if key.startswith(("token/", "held/")) else b"" for key in others
+        key: lease.id.encode() if key.startswith(("token/", "held/")) else b"" for key in index_keys
     }
 
 
@@ -92,17 +92,17 @@ class LeaseIndex:
     def __init__(self, scope: Scope, pacer: Pacer | None = None) -> None:
         """Create the index without reading anything. Namespaces that share a `pacer` take turns."""
         self.view = scope.view("lease/")
-        self.turns = pacer or Pacer()
+        self.pacer = pacer or Pacer()
         self._listener: Callable[[float], None] | None = None
 
     def set_listener(self, listener: Callable[[float], None] | None) -> None:
         """Set the listener that is called with the due time of every new entry."""
         self._listener = listener
 
-    def notify_due(self, at: float = DUE_IMMEDIATELY) -> None:
+    def notify_due(self, due_time: float = DUE_IMMEDIATELY) -> None:
         """Notify the listener of a due time. Call it again once the entry is committed."""
         if self._listener is not None:
-            self._listener(at)
+            self._listener(due_time)
 
     # --- leases of secrets
 
@@ -121,12 +121,12 @@ class LeaseIndex:
 
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
-        index_tx, old = tx.at(self.view), {} if before is None else build_records(before)
+        index_tx, old_records = tx.at(self.view), {} if before is None else build_records(before)
         new = build_records(lease)
-        for key in old.keys() - new.keys():
+        for key in old_records.keys() - new.keys():
             index_tx.delete(key)
         for key, value in new.items():
-            if old.get(key) != value:
+            if old_records.get(key) != value:
                 index_tx.put(key, value)
         if lease.due:
             self.notify_due(lease.due)
@@ -137,7 +137,7 @@ class LeaseIndex:
         for key in list_storage_keys(lease):
             index_tx.delete(key)
 
-    async def retry_irrevocable_leases(self, is_meant: Callable[[Lease], bool], now: float) -> None:
+    async def retry_irrevocable_leases(self, is_selected: Callable[[Lease], bool], now: float) -> None:
         """Make the selected irrevocable leases due immediately, because the cause may have been fixed."""
         after = ""
         while names := self.view.walk("irrevocable", after, PAGE_SIZE):
@@ -147,7 +147,7 @@ class LeaseIndex:
                     with suppress(*DECODE_ERRORS):  # skip a corrupt record, so that it does not block the others
                         packed = tx.get("id/" + name)
                         lease = None if packed is None else decode_lease(packed)
-                    if lease is not None and is_meant(lease):
+                    if lease is not None and is_selected(lease):
                         self.expire(tx, lease, now, even_irrevocable=True)
             await tx.commit()
             await asyncio.sleep(0)
@@ -171,11 +171,11 @@ class LeaseIndex:
         """
         entries: list[DueEntry] = []
         for key in self.view.walk("due", after, limit):
-            at, lease_id = parse_due_key(key)
+            due_time, lease_id = parse_due_key(key)
             # A secret's entry is empty, which its size shows without decrypting it.
             token = self.view.get("due/" + key) or b"" if self.view.size_of("due/" + key) > 0 else b""
-            entries.append(DueEntry(at, lease_id, token.decode(), key))
-            if at > until:
+            entries.append(DueEntry(due_time, lease_id, token.decode(), key))
+            if due_time > until:
                 break
         return entries
 

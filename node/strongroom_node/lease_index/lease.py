@@ -68,7 +68,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     last_renewal: float = 0.0
     ttl: float = 0.0
     max_ttl: float = 0.0
-    last_moment: float = 0.0
+    expiry_limit: float = msgspec.field(name="last_moment", default=0.0)
     """The expiry of the batch token that created the lease, which caps renewals. 0 if there is no such cap."""
     renewable: bool = False
     due: float = 0.0

@@ -51,32 +51,32 @@ class CommitPipeline:
         await commits.finish()
     """
 
-    def __init__(self, turns: Pacer) -> None:
-        self._turns = turns
-        self._open: list[Transaction] = []
-        self._room = 1
+    def __init__(self, pacer: Pacer) -> None:
+        self._pacer = pacer
+        self._in_flight: list[Transaction] = []
+        self._in_flight_max = 1
         self._has_written = False
 
     def add(self, tx: Transaction) -> None:
         """Add a transaction whose `with` block has exited."""
         self._has_written = tx.has_written
         if tx.has_written:
-            self._open.append(tx)
+            self._in_flight.append(tx)
 
     async def wait_for_slot(self) -> None:
         """Yield to other work; call this before each transaction. Raises what a commit raises."""
-        if len(self._open) >= self._room:
+        if len(self._in_flight) >= self._in_flight_max:
             started_at = time.perf_counter()
             await self.finish()
-            self._room = min(OPEN_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / STEP_SECONDS))
+            self._in_flight_max = min(OPEN_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / STEP_SECONDS))
         if self._has_written:
-            await self._turns.wait_for_slot()
+            await self._pacer.wait_for_slot()
         else:
-            self._turns.record_slice()
+            self._pacer.record_slice()
             await asyncio.sleep(0)
 
     async def finish(self) -> None:
         """Wait until all transactions are durable. Raises what a commit raises."""
-        done, self._open = self._open, []
-        for tx in done:
+        commits, self._in_flight = self._in_flight, []
+        for tx in commits:
             await tx.commit()

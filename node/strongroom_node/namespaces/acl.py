@@ -63,7 +63,9 @@ class NestedACL(ACL):
     def list_slow_spellings(self, spelling: Spelling) -> list[tuple[ACL, Spelling]]:
         """Return what `with_spelling` would compile, if that is too slow for the event loop."""
         return [
-            slow for layer in self.layers for slow in layer.acl.list_slow_spellings(layer.qualify_spelling(spelling))
+            slow_spelling
+            for layer in self.layers
+            for slow_spelling in layer.acl.list_slow_spellings(layer.qualify_spelling(spelling))
         ]
 
     def check(
@@ -94,14 +96,22 @@ class NestedACL(ACL):
             bits |= decision.capability_bits
         if bits & capability.DENY:
             return Decision(allowed=False, capability_bits=capability.DENY)
-        granting = [(layer.namespace, each) for layer, each in zip(self.layers, decisions, strict=True) if each.allowed]
+        granting_decisions = [
+            (layer.namespace, decision)
+            for layer, decision in zip(self.layers, decisions, strict=True)
+            if decision.allowed
+        ]
         return Decision(
-            allowed=bool(granting),
-            sudo=any(decision.sudo for _, decision in granting),
+            allowed=bool(granting_decisions),
+            sudo=any(decision.sudo for _, decision in granting_decisions),
             capability_bits=bits,
-            granting_policies=tuple(name for _, decision in granting for name in decision.granting_policies),
-            page_limit=min((decision.page_limit for _, decision in granting if decision.page_limit), default=0),
-            granting_namespaces=tuple(where for where, decision in granting for _ in decision.granting_policies),
+            granting_policies=tuple(name for _, decision in granting_decisions for name in decision.granting_policies),
+            page_limit=min(
+                (decision.page_limit for _, decision in granting_decisions if decision.page_limit), default=0
+            ),
+            granting_namespaces=tuple(
+                namespace for namespace, decision in granting_decisions for _ in decision.granting_policies
+            ),
         )
 
     def qualify(self, layer: ACLLayer, path: str) -> str:
@@ -149,9 +159,9 @@ class NestedACL(ACL):
         """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace."""
         resultant: dict[str, Any] = {"root": False, "exact_paths": {}, "glob_paths": {}}
         for layer in self.layers:
-            described = layer.acl.describe_resultant(layer.namespace.path)
+            layer_resultant = layer.acl.describe_resultant(layer.namespace.path)
             for kind in ("exact_paths", "glob_paths"):
-                for path, rule in described[kind].items():
+                for path, rule in layer_resultant[kind].items():
                     names = {*rule["capabilities"], *resultant[kind].get(path, rule)["capabilities"]}
                     resultant[kind][path] = {**rule, "capabilities": ["deny"] if "deny" in names else sorted(names)}
         return resultant

@@ -65,8 +65,8 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
 
 async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:
     """Delete the data, and then the record in a transaction that finds no data left."""
-    commits, is_gone = CommitPipeline(tree.node.lease_pacer), False
-    while not is_gone:
+    commits, is_purged = CommitPipeline(tree.node.lease_pacer), False
+    while not is_purged:
         await commits.wait_for_slot()
         with components.scope.view("").transaction() as tx:
             # Leases go first: after a failover, an abandoned one must not be revoked by a half-deleted mount.
@@ -77,7 +77,7 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
             ):
                 tree.ledger.close(tx, record)
                 tree.store.delete(tx, record)
-                is_gone = True
+                is_purged = True
         commits.add(tx)
     await commits.finish()
 

@@ -85,8 +85,8 @@ class Descendants:
 
     async def sum_usage(self) -> Usage:
         """Return the usage of this namespace's subtree. The root namespace's own data is not counted."""
-        if (own := self.get_own_record()) is not None:
-            return self.get_usage(own)
+        if (own_record := self.get_own_record()) is not None:
+            return self.get_usage(own_record)
         total = NO_USAGE
         async for child in self.iter_children():
             total = total.add(self.get_usage(child)).add(Usage(namespaces=1))
@@ -115,10 +115,10 @@ class Descendants:
     def locate(self, path: str) -> tuple[str, str]:
         """Return the ID of the namespace that a path leads into, possibly this one, and the rest of the path."""
         try:
-            lineage, rest = self._store.resolve(self._header, path)
+            lineage, relative_path = self._store.resolve(self._header, path)
         except NotFound:
             return self._namespace.id, path
-        return lineage.namespace.id, rest
+        return lineage.namespace.id, relative_path
 
     @contextmanager
     def keep_open(self, namespace_id: str) -> Iterator["Components"]:
@@ -175,8 +175,8 @@ class Descendants:
         if len(self._ancestor_ids) >= DEPTH_MAX:
             raise BadRequest(f"namespaces can be nested at most {DEPTH_MAX} levels deep")
         if not self._namespace.is_root:
-            own = self._store.get(self._namespace.id, tx)
-            if own is None or own.tainted:
+            own_record = self._store.get(self._namespace.id, tx)
+            if own_record is None or own_record.tainted:
                 raise build_not_found_error()
         self._tree.open(self._namespace.id).components.mounts.require_free_in(tx, name + "/")
         namespace_id = random_base62(ID_CHARACTERS)

@@ -61,20 +61,20 @@ class TenantACLResolver(ACLResolver):
                     return identity
         return self._identity
 
-    def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:
-        """Return the caller's ACL. Unless `at_once` is set, raise PolicyNotCompiled if compiling would be slow."""
+    def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
+        """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow."""
         if entry.namespace == self._home:
-            return super().get_acl(entry, identity_policies, at_once=at_once)
+            return super().get_acl(entry, identity_policies, inline=inline)
         home = self._links.ancestors.get(entry.namespace)
         if home is None:
             return NO_RULES
-        acl = self._links.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, at_once=at_once)
+        acl = self._links.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, inline=inline)
         if acl.is_root:
             return acl
         rules = {home.path: acl}
         for namespace, policies, entity in self.list_memberships(entry) if entry.entity_id else ():
             if entity.policies:
-                rules[namespace.path] = policies.get_acl(entity.policies, entity.context, inline=at_once)
+                rules[namespace.path] = policies.get_acl(entity.policies, entity.context, inline=inline)
         return self._nest_acls(rules)
 
     def _nest_acls(self, rules: dict[str, ACL]) -> NestedACL:
@@ -83,7 +83,9 @@ class TenantACLResolver(ACLResolver):
         nested = self._nested.get(key)
         if nested is None:
             chain = (*self._links.ancestors.values(), self._links.namespace)
-            layers = tuple(self._build_layer(each, rules[each.path]) for each in chain if each.path in rules)
+            layers = tuple(
+                self._build_layer(namespace, rules[namespace.path]) for namespace in chain if namespace.path in rules
+            )
             nested = NestedACL(layers, self._links.list_caller_paths())
             # The entry is charged for its layers, because it retains them after their own eviction.
             self._budget.put(self._nested, key, nested, nested.size_bytes, self._links.namespace.tenant)
@@ -106,7 +108,7 @@ class TenantACLResolver(ACLResolver):
         if home is None:
             return await super().load_acl(entry, identity_policies)
         try:
-            return self.get_acl(entry, identity_policies, at_once=False)
+            return self.get_acl(entry, identity_policies, inline=False)
         except PolicyNotCompiled:
             pass
         acl = await self._links.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
@@ -135,8 +137,8 @@ class TenantACLResolver(ACLResolver):
         return ACLLayer(namespace, self._links.namespace.path[len(namespace.path) :], acl)
 
 
-def _lookup_token(links: "TreeLinks", own: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
+def _lookup_token(links: "TreeLinks", own_store: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
     """Look a token up in its home, if that is this namespace or an ancestor. No other store is ever consulted."""
     if token.endswith(own_suffix):
-        return own.lookup(token)
+        return own_store.lookup(token)
     return links.open_ancestor(links.ancestors.get(parse_suffix(token), ROOT_NAMESPACE)).tokens.lookup(token)

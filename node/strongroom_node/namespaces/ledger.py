@@ -162,17 +162,19 @@ class Ledger:
 
     def list_due(self, tx: Transaction, limit: int) -> list[DueWork]:
         """Return the first entries of the due index in time order, including those in flight."""
-        listed = []
+        entries = []
         for key in tx.at(self._due).walk(limit=limit):
-            at, name = parse_due_key(key)
+            due_time, name = parse_due_key(key)
             namespace_id, _, kind = name.partition("/")
-            listed.append(DueWork(at, namespace_id, WorkKind(kind), key))
-        return listed
+            entries.append(DueWork(due_time, namespace_id, WorkKind(kind), key))
+        return entries
 
-    def set_due(self, tx: Transaction, namespace_id: str, kind: WorkKind, at: float) -> None:
+    def set_due(self, tx: Transaction, namespace_id: str, kind: WorkKind, due_time: float) -> None:
         """Set when an existing namespace has work of one kind next; infinity for never."""
         entry = self.get(namespace_id, tx)
-        updated = replace(entry, leases_due=at) if kind is WorkKind.LEASES else replace(entry, periodic_due=at)
+        updated = (
+            replace(entry, leases_due=due_time) if kind is WorkKind.LEASES else replace(entry, periodic_due=due_time)
+        )
         if updated != entry:
             self._put_entry(tx.at(self._entries), namespace_id, entry, updated)
 

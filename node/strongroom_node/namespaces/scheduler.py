@@ -78,8 +78,8 @@ class NamespaceScheduler:
         self._requested.add(namespace_id)
         self._wake.set()
 
-    def _on_due(self, at: float) -> None:
-        if at < self._sleeps_until:
+    def _on_due(self, due_time: float) -> None:
+        if due_time < self._sleeps_until:
             self._wake.set()
 
     async def start_due_visits(self) -> float:
@@ -94,14 +94,14 @@ class NamespaceScheduler:
                 self._requested.remove(namespace_id)
         limit = len(self._running) + PAGE_SIZE
         with self._store.transaction() as tx:  # sees an entry whose commit is still in flight
-            listed = self._ledger.list_due(tx, limit)
-        for work in listed:
+            due_entries = self._ledger.list_due(tx, limit)
+        for work in due_entries:
             if work.at > self._now():
                 return work.at
             if len(self._running) < VISITS_MAX and self._start_visit(work):
                 await self._tree.node.lease_pacer.wait_for_slot()
         # The end of a visit wakes the scheduler. More may be due before that, if the list was cut short.
-        has_more = len(self._running) < VISITS_MAX and len(listed) == limit
+        has_more = len(self._running) < VISITS_MAX and len(due_entries) == limit
         return self._now() if has_more else math.inf
 
     def _start_visit(self, work: DueWork) -> bool:

@@ -173,12 +173,12 @@ class NamespaceStore:
         self._drop_stale_lookups()
         lineage = (self._by_header.get(header) or self._find_by_header(header)) if header else ROOT_LINEAGE
         while lineage is not None and lineage.has_children:
-            name, slash, rest = path.partition("/")
+            name, slash, remainder = path.partition("/")
             is_candidate = slash and is_valid_name(name)
             child = self._find_by_header(lineage.namespace.path + name) if is_candidate else None
             if child is None:
                 break
-            lineage, path = child, rest
+            lineage, path = child, remainder
         if lineage is None or lineage.is_tainted:
             raise build_not_found_error()
         return lineage, path

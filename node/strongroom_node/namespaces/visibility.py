@@ -27,9 +27,9 @@ async def list_accessible_paths(
             child_acl, child_base, child_entity = acl, base, entity
             if entity is not None and list_guest_group_ids(descendants.create_view(child, "identity/"), entity):
                 try:
-                    with descendants.keep_open(child.id) as opened:
-                        child_acl = await opened.acl_resolver.load_acl(entry, identity_policies)
-                        child_base, child_entity = child.path, _resolve_entity(opened, entry)
+                    with descendants.keep_open(child.id) as child_components:
+                        child_acl = await child_components.acl_resolver.load_acl(entry, identity_policies)
+                        child_base, child_entity = child.path, _resolve_entity(child_components, entry)
                 except NotFound:  # deleted in the meantime
                     continue
             if child_acl.has_mount_access(child.path[len(child_base) :]):

@@ -90,7 +90,9 @@ class ACL:
     @property
     def own_bytes(self) -> int:
         """Return the estimated memory of what this ACL does not share with other callers."""
-        denial_bytes = sum(_DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(each.pattern) for each in self._denials)
+        denial_bytes = sum(
+            _DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(denial.pattern) for denial in self._denials
+        )
         return _ACL_BYTES + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes
 
     @property
@@ -224,13 +226,13 @@ class ACL:
         }
 
 
-def _choose_list_rule(slashed: Entry | None, bare: Entry | None) -> Entry | None:
+def _choose_list_rule(with_slash: Entry | None, without_slash: Entry | None) -> Entry | None:
     """Choose the rule that decides a LIST: the one for the path with its trailing slash, or the one without."""
-    if slashed is None or bare is None:
-        return slashed or bare
-    if bare[1].bits & capability.DENY:
-        return bare if bare[0] >= slashed[0] else slashed
-    return bare if bare[0] == EXACT != slashed[0] else slashed
+    if with_slash is None or without_slash is None:
+        return with_slash or without_slash
+    if without_slash[1].bits & capability.DENY:
+        return without_slash if without_slash[0] >= with_slash[0] else with_slash
+    return without_slash if without_slash[0] == EXACT != with_slash[0] else with_slash
 
 
 ROOT: Final = ACL(_EMPTY_TABLE, is_root=True)
@@ -272,8 +274,8 @@ class PolicySet:
             return ROOT
         shared = self._shared
         if shared is None or (shared.expires and now >= shared.expires):
-            plain = (resolved for resolved in _iter_rules(self._effective) if not resolved[2].is_templated)
-            shared = self._shared = RuleTable(plain, now)
+            untemplated_rules = (resolved for resolved in _iter_rules(self._effective) if not resolved[2].is_templated)
+            shared = self._shared = RuleTable(untemplated_rules, now)
         if not self.templated:
             return ACL(shared)
         rendered, denials = render_rules(self.templated, identity)

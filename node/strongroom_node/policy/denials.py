@@ -54,8 +54,8 @@ def _build_segment_regex(part: str) -> str:
     """
     if part == "+":
         return "[^/]*"
-    first, *between = map(re.escape, part.split(PLACEHOLDER))
-    if not between:
+    first, *literals = map(re.escape, part.split(PLACEHOLDER))
+    if not literals:
         return first
-    last = between.pop()
-    return first + "".join(f"(?>[^/]+?{each})" for each in between) + "[^/]+" + last
+    last = literals.pop()
+    return first + "".join(f"(?>[^/]+?{literal})" for literal in literals) + "[^/]+" + last

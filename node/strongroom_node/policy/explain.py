@@ -107,8 +107,8 @@ def explain(
         return Explanation(Reason.ROOT)
     canonical_acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
     permission = canonical_acl.find_permission(query.operations[0], query.canonicalize(query.path))
-    matching, expired, unrendered = _classify_rules(policies, query, identity, now)
-    rules = tuple(resolved for resolved in matching if _is_deciding(resolved, permission))
+    matching_rules, expired, unrendered = _classify_rules(policies, query, identity, now)
+    rules = tuple(resolved for resolved in matching_rules if _is_deciding(resolved, permission))
     bits = 0 if permission is None else permission.bits
     missing = _compute_required_bits(query) & ~bits
     violation = None if permission is None else _find_violation(permission, query)
@@ -127,7 +127,7 @@ def explain(
         capabilities=bits,
         missing_capabilities=missing,
         rules=rules,
-        overridden_rules=tuple(resolved for resolved in matching if not _is_deciding(resolved, permission)),
+        overridden_rules=tuple(resolved for resolved in matching_rules if not _is_deciding(resolved, permission)),
         expired_rules=expired,
         unrendered_rules=unrendered,
         violation=violation,
@@ -159,7 +159,7 @@ def _classify_rules(
     policies: Iterable[Policy], query: Query, identity: IdentityContext | None, now: float
 ) -> tuple[tuple[ResolvedRule, ...], ...]:
     """Return the rules that concern the query: those in effect, the expired ones, and those that were not rendered."""
-    matching: list[ResolvedRule] = []
+    matching_rules: list[ResolvedRule] = []
     expired: list[ResolvedRule] = []
     unrendered: list[ResolvedRule] = []
     operation, path = query.operations[0], query.canonicalize(query.path)
@@ -168,8 +168,8 @@ def _classify_rules(
             if path.startswith(rule.path.partition("{{")[0]):
                 unrendered.append((name, rule.path, rule))
         elif matches_pattern(canonical := query.canonicalize(pattern), operation, path):
-            (expired if 0 < rule.expires <= now else matching).append((name, canonical, rule))
-    return tuple(matching), tuple(expired), tuple(unrendered)
+            (expired if 0 < rule.expires <= now else matching_rules).append((name, canonical, rule))
+    return tuple(matching_rules), tuple(expired), tuple(unrendered)
 
 
 def _render_patterns(
@@ -208,12 +208,16 @@ def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiri
     base = permission or Permission()
     bits = base.bits | _compute_required_bits(query)
     text = format_rule(path, bits, base, expiries.get(base.pattern, 0.0))
-    folder = None if path.endswith("/") else acl.find_permission(Operation.LIST, path + "/")
-    if folder is None or folder is permission or folder.pattern == path + "/":
+    list_permission = None if path.endswith("/") else acl.find_permission(Operation.LIST, path + "/")
+    if list_permission is None or list_permission is permission or list_permission.pattern == path + "/":
         return text
-    if not (bits | folder.bits) & (capability.LIST | capability.SCAN):
+    if not (bits | list_permission.bits) & (capability.LIST | capability.SCAN):
         return text
-    return text + "\n" + format_rule(path + "/", folder.bits, folder, expiries.get(folder.pattern, 0.0))
+    return (
+        text
+        + "\n"
+        + format_rule(path + "/", list_permission.bits, list_permission, expiries.get(list_permission.pattern, 0.0))
+    )
 
 
 def _find_next_expiry_by_pattern(

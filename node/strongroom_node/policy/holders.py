@@ -32,10 +32,10 @@ def _can_match(rule: PathRule, query: Query) -> bool:
     """Return whether a rule matches for some identity. A template can fill part of a segment, or all of it."""
     pattern, path = rule.path, query.canonicalize(query.path)
     if rule.is_templated:
-        first, *rest = pattern.split("{{")
+        first, *template_chunks = pattern.split("{{")
         if not path.startswith(query.canonicalize(first.partition("+")[0])):
             return False
-        pattern = "{{".join([first, *(fragment.partition("}}")[2] for fragment in rest)])
+        pattern = "{{".join([first, *(fragment.partition("}}")[2] for fragment in template_chunks)])
         pattern = "/".join(_widen_segment(segment) for segment in pattern.split("/"))
         if pattern.endswith("+*"):
             pattern = pattern.removesuffix("+*") + "*"

@@ -154,11 +154,11 @@ def _is_glob_match(pattern: str, value: str) -> bool:
     """Match a pattern in which a leading or trailing `*` is a wildcard. A lone `*` is literal."""
     if len(pattern) < 2:
         return pattern == value
-    starts, ends = pattern.startswith("*"), pattern.endswith("*")
-    if starts and ends:
+    has_leading_star, has_trailing_star = pattern.startswith("*"), pattern.endswith("*")
+    if has_leading_star and has_trailing_star:
         return pattern[1:-1] in value
-    if starts:
+    if has_leading_star:
         return value.endswith(pattern[1:])
-    if ends:
+    if has_trailing_star:
         return value.startswith(pattern[:-1])
     return pattern == value

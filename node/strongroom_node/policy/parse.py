@@ -146,11 +146,11 @@ def _parse_rule(written: str, body: hcl.ObjectValue, line: int) -> PathRule:
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:
     bits = 0
-    old = _parse_string(body.find("policy"), "policy")
-    if old:
-        if old not in capability.LEGACY_POLICIES:
-            raise _ParseError(f"invalid policy {_quote_string(old)}")
-        bits = capability.LEGACY_POLICIES[old]
+    legacy_policy = _parse_string(body.find("policy"), "policy")
+    if legacy_policy:
+        if legacy_policy not in capability.LEGACY_POLICIES:
+            raise _ParseError(f"invalid policy {_quote_string(legacy_policy)}")
+        bits = capability.LEGACY_POLICIES[legacy_policy]
     for name in _parse_strings(body, "capabilities"):
         if name == "deny" or bits & capability.DENY:
             return capability.DENY

@@ -13,7 +13,7 @@ LENGTH_MIN: Final = 4
 LENGTH_MAX: Final = 100
 """The bounds Vault sets."""
 CHARSET_MAX: Final = 65_536
-_TRIES: Final = 64
+_ATTEMPTS_MAX: Final = 64
 """Random attempts before a password is constructed to satisfy the rules. Reasonable policies need only a few."""
 
 
@@ -67,9 +67,9 @@ def parse_password_policy(text: str) -> PasswordPolicy:
 def _find_errors(policy: PasswordPolicy) -> Iterator[str]:
     if policy.length <= 0:
         yield "length must be > 0"
-    least = sum(rule.count_min for rule in policy.rules)
-    if least > policy.length > 0:
-        yield f"specified rules require at least {least} characters but {policy.length} is specified"
+    required_length = sum(rule.count_min for rule in policy.rules)
+    if required_length > policy.length > 0:
+        yield f"specified rules require at least {required_length} characters but {policy.length} is specified"
     if not policy.charset:
         yield "no charset specified"
     elif not policy.charset.isprintable():
@@ -116,7 +116,7 @@ class PasswordGenerator:
         drawn first, then the remaining characters, and the result is shuffled.
         """
         charset = policy.charset
-        for _ in range(_TRIES):
+        for _ in range(_ATTEMPTS_MAX):
             characters = self._draw_characters(charset, policy.length)
             if _is_compliant(characters, policy):
                 return "".join(characters)
@@ -141,8 +141,8 @@ class PasswordGenerator:
         integers: list[int] = []
         while len(integers) < count:
             raw = self._random_bytes(width * (count - len(integers)))  # one system call for all remaining values
-            drawn = (int.from_bytes(raw[at : at + width], "big") for at in range(0, len(raw), width))
-            integers += [number % bound for number in drawn if number < limit]
+            candidates = (int.from_bytes(raw[offset : offset + width], "big") for offset in range(0, len(raw), width))
+            integers += [number % bound for number in candidates if number < limit]
         return integers
 
 

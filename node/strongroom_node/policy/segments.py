@@ -98,31 +98,31 @@ class _Block:
             last.tails[rule.tail] = last.tails.get(rule.tail, 0) | bit
             last.named |= bit if rule.tail else 0
 
-    def _follow(self, segments: list[str]) -> tuple[int, int]:
+    def _match_segments(self, segments: list[str]) -> tuple[int, int]:
         """Return the rules that match all segments one by one, and those whose `*` has matched on the way."""
-        alive = self._all
+        candidates = self._all
         matched = 0
-        for level, segment in zip(self.levels, segments, strict=False):  # no rule is alive after the last level
+        for level, segment in zip(self.levels, segments, strict=False):  # no candidate remains after the last level
             if level.tails:
-                matched |= alive & level.match_tails(segment)
-            alive &= level.any | level.literals.get(segment, 0)
-            if not alive:
+                matched |= candidates & level.match_tails(segment)
+            candidates &= level.any | level.literals.get(segment, 0)
+            if not candidates:
                 break
-        return alive, matched
+        return candidates, matched
 
     def match(self, segments: list[str]) -> Entry | None:
-        alive, matched = self._follow(segments)
-        if alive:
-            matched |= alive & self.levels[len(segments)].ended
+        candidates, matched = self._match_segments(segments)
+        if candidates:
+            matched |= candidates & self.levels[len(segments)].ended
         return self._entries[matched.bit_length() - 1] if matched else None
 
     def is_uniform(self, segments: list[str]) -> bool:
-        alive, _ = self._follow(segments)
-        return not alive or not alive & self.levels[len(segments)].named
+        candidates, _ = self._match_segments(segments)
+        return not candidates or not candidates & self.levels[len(segments)].named
 
     def grants_below(self, segments: list[str]) -> bool:
-        alive, matched = self._follow(segments)
-        return bool((alive | matched) & self._granting)
+        candidates, matched = self._match_segments(segments)
+        return bool((candidates | matched) & self._granting)
 
 
 class SegmentRules:

@@ -14,7 +14,7 @@ from strongroom_node.sdk.parsing.durations import format_duration
 def is_literal_pattern(path: str) -> bool:
     """Return whether a rule with this pattern matches only this path. Policies cannot escape wildcards or templates."""
     has_wildcard = path.endswith("*") or path == "+" or path.startswith("+/") or "/+" in path or "+*" in path
-    return not has_wildcard and not any(mark in path for mark in ("{{", "}}", "${"))
+    return not has_wildcard and not any(delimiter in path for delimiter in ("{{", "}}", "${"))
 
 
 def format_rule(path: str, capabilities: int, constraints: Permission, expires: float = 0.0) -> str:

@@ -75,8 +75,8 @@ class RuleTable:
 
     def compile_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
         """Compile the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
-        concerned = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
-        return RuleTable(((policy, spelling.one(path), rule) for policy, path, rule in concerned), base=base)
+        affected_rules = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
+        return RuleTable(((policy, spelling.one(path), rule) for policy, path, rule in affected_rules), base=base)
 
     @property
     def has_wildcards(self) -> bool:
@@ -107,8 +107,8 @@ class RuleTable:
         if any(self.exact[path].grants for path in _select_by_prefix(self._exact_paths, prefix)):
             return True
         start = bisect_left(self._prefixes, prefix)
-        below = len(_select_by_prefix(self._prefixes, prefix))
-        if any(permission.grants for _, permission in self._entries[start : start + below]):
+        prefix_count = len(_select_by_prefix(self._prefixes, prefix))
+        if any(permission.grants for _, permission in self._entries[start : start + prefix_count]):
             return True
         return self._segments is not None and self._segments.grants_below(prefix)
 
@@ -125,8 +125,8 @@ class RuleTable:
         index = self._find_longest_prefix(prefix)
         if index >= 0 and self._entries[index][1].grants:
             return True
-        folder = self.exact.get(prefix[:-1])  # a rule without the slash can allow listing the folder
-        return bool(folder and folder.grants) or self.grants_below(prefix)
+        folder_rule = self.exact.get(prefix[:-1])  # a rule without the slash can allow listing the folder
+        return bool(folder_rule and folder_rule.grants) or self.grants_below(prefix)
 
     def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
         """Format the exact and the wildcard rules for sys/internal/ui/resultant-acl.

@@ -58,10 +58,10 @@ class IdentityContext:
 
 def check_template(path: str) -> bool:
     """Return whether the path contains templates. Raises TemplateInvalid if its braces are unbalanced."""
-    first, *rest = path.split("{{")
-    if "}}" in first or any(fragment.count("}}") != 1 for fragment in rest):
+    first, *chunks = path.split("{{")
+    if "}}" in first or any(fragment.count("}}") != 1 for fragment in chunks):
         raise TemplateInvalid("unbalanced templating characters")
-    return bool(rest)
+    return bool(chunks)
 
 
 def render_template(text: str, identity: IdentityContext | None, forbidden: str = "") -> str | None:
@@ -70,12 +70,12 @@ def render_template(text: str, identity: IdentityContext | None, forbidden: str 
     Callers can choose their names and some of their metadata. Every such value that becomes part of a rule must pass
     through here, with the rule's special characters in `forbidden`. Otherwise a value could widen the rule.
     """
-    first, *rest = text.split("{{")
+    first, *chunks = text.split("{{")
     parts = [first]
-    for fragment in rest:
+    for fragment in chunks:
         selector, _, literal = fragment.partition("}}")
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
-        if not value or any(mark in value for mark in forbidden):
+        if not value or any(character in value for character in forbidden):
             return None
         parts += (value, literal)
     return "".join(parts)
@@ -101,14 +101,14 @@ def render_rules(
 
 def render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:
     """Render a path, with `PLACEHOLDER` for each value with a special path character. Return None if one is missing."""
-    first, *rest = path.split("{{")
+    first, *chunks = path.split("{{")
     parts = [first]
-    for fragment in rest:
+    for fragment in chunks:
         selector, _, literal = fragment.partition("}}")
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value:
             return None
-        parts += (PLACEHOLDER if any(mark in value for mark in PATH_MARKS) else value, literal)
+        parts += (PLACEHOLDER if any(character in value for character in PATH_MARKS) else value, literal)
     return "".join(parts)
 
 
@@ -126,11 +126,11 @@ def _resolve_entity_selector(selector: str, identity: IdentityContext) -> str:
         return identity.id
     if selector == "name":
         return identity.name
-    kind, _, rest = selector.partition(".")
+    kind, _, remainder = selector.partition(".")
     if kind == "metadata":
-        return identity.metadata.get(rest, "")
+        return identity.metadata.get(remainder, "")
     if kind == "aliases":
-        accessor, _, attribute = rest.partition(".")
+        accessor, _, attribute = remainder.partition(".")
         alias = next((alias for alias in identity.aliases if alias.mount_accessor == accessor), None)
         return "" if alias is None else _resolve_alias_selector(attribute, alias)
     return ""
@@ -148,8 +148,8 @@ def _resolve_alias_selector(selector: str, alias: AliasContext) -> str:
 
 
 def _resolve_group_selector(selector: str, groups: tuple[GroupContext, ...]) -> str:
-    kind, _, rest = selector.partition(".")
-    key, _, attribute = rest.partition(".")
+    kind, _, remainder = selector.partition(".")
+    key, _, attribute = remainder.partition(".")
     if kind not in ("ids", "names"):
         return ""
     group = next((group for group in groups if (group.id if kind == "ids" else group.name) == key), None)

@@ -86,11 +86,11 @@ class SecretFilter:
             start = end + 1
         return True
 
-    def _is_in_rule(self, parent: str, rest: str) -> bool:
-        """Return whether a `list` rule spells out the segment between `parent` and `rest`, or has a `+` for it."""
-        if not self._may_list(parent + ANY_NAME + rest):
+    def _is_in_rule(self, parent: str, remainder: str) -> bool:
+        """Return whether a `list` rule spells out the segment between `parent` and `remainder`, or has a `+` for it."""
+        if not self._may_list(parent + ANY_NAME + remainder):
             return True
-        is_under_glob = self._may_list(f"{parent}{ANY_NAME}/{ANY_NAME}{rest}")  # a `+` matches only one segment
+        is_under_glob = self._may_list(f"{parent}{ANY_NAME}/{ANY_NAME}{remainder}")  # a `+` matches only one segment
         return not is_under_glob and not is_explicitly_denied(self._acl, self._list_prefix + parent)
 
     def _check_read(self, name: str) -> Visibility:

@@ -54,8 +54,10 @@ class RateLimits:
         self._by_role: dict[str, dict[str, RateLimit]] = {"": {}}
         for rule in rules:
             paths = self._by_role.setdefault(rule.role.lower(), {}) if rule.role else self._by_role[""]
-            rival = paths.setdefault(rule.path, rule)
-            if rival is not rule and rule.name < rival.name:  # all processes must agree, whatever their order of rules
+            existing_rule = paths.setdefault(rule.path, rule)
+            if (
+                existing_rule is not rule and rule.name < existing_rule.name
+            ):  # all processes must agree, whatever their order of rules
                 paths[rule.path] = rule
         lengths = {len(path) - 1 for paths in self._by_role.values() for path in paths if path[-1:] == "*"}
         self._glob_lengths = sorted(lengths, reverse=True)
@@ -78,10 +80,10 @@ class RateLimits:
     def _find_in(self, rules: dict[str, RateLimit], path: str, namespace_path: str) -> RateLimit | None:
         globs = (rules.get(path[:length] + "*") for length in self._glob_lengths if length <= len(path))
         candidates = [rules.get(path), next(filter(None, globs), None)]
-        at = path.rfind("/")
-        while at >= 0:
-            candidates.append(rules.get(path[: at + 1]))
-            at = path.rfind("/", 0, at)
+        slash_index = path.rfind("/")
+        while slash_index >= 0:
+            candidates.append(rules.get(path[: slash_index + 1]))
+            slash_index = path.rfind("/", 0, slash_index)
         candidates.append(rules.get(""))
         if namespace_path:
             candidates = [rule for rule in candidates if rule is not None and rule.applies_in(namespace_path)]
@@ -113,8 +115,8 @@ class RateLimitBuckets:
         """Count one request of `client` under `rule`."""
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
         owner = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
-        at = owner % CLIENTS_MAX * _WINDOW.size
-        stored_key, started, used, blocked_until = _WINDOW.unpack_from(self._table, at)
+        offset = owner % CLIENTS_MAX * _WINDOW.size
+        stored_key, started, used, blocked_until = _WINDOW.unpack_from(self._table, offset)
         if stored_key != owner:
             started, used, blocked_until = now, 0.0, 0.0
         if now >= started + rule.interval or now < started:
@@ -126,5 +128,5 @@ class RateLimitBuckets:
             wait = max(started + rule.interval, blocked_until) - now
         else:
             used, blocked_until, wait = used + 1.0, 0.0, 0.0
-        _WINDOW.pack_into(self._table, at, owner, started, used, blocked_until)
+        _WINDOW.pack_into(self._table, offset, owner, started, used, blocked_until)
         return RateLimitDecision(allowed=not wait, retry_after_seconds=wait)

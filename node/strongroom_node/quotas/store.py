@@ -142,10 +142,12 @@ class QuotaStore:
         rule = self._limits.find_most_specific(full_path, role, namespace_path)
         if rule is None:
             return
-        verdict = self._buckets.count_request(rule, f"{self._indexes[rule.name]}/{request.remote_address}", self._now())
-        if verdict.allowed:
+        decision = self._buckets.count_request(
+            rule, f"{self._indexes[rule.name]}/{request.remote_address}", self._now()
+        )
+        if decision.allowed:
             return
-        headers = {"Retry-After": str(max(1, math.ceil(verdict.retry_after_seconds)))}
+        headers = {"Retry-After": str(max(1, math.ceil(decision.retry_after_seconds)))}
         if self._config.enable_rate_limit_response_headers:
             headers["X-Ratelimit-Limit"] = f"{rule.rate:g}"
             headers["X-Ratelimit-Remaining"] = "0"

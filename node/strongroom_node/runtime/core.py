@@ -76,9 +76,9 @@ class Core:
         self.store, self.config, self.now = store, config, now
         self.host = host = host or HostServices()
         settings = ClusterSettings(store.barrier)
-        self.auditing = AuditManager(
+        self.audit_manager = AuditManager(
             store.barrier,
-            config.folder,
+            config.data_directory,
             partial(settings.read, "audited-headers"),
             self._send_audit_links,
             now,
@@ -95,7 +95,7 @@ class Core:
         )
         self.background = LoopSupervisor()  # runs while the node is unsealed
         self.duties = LoopSupervisor()  # runs while this node is active
-        self.afterwards = LoopSupervisor()  # runs until the node stops
+        self.lifetime_tasks = LoopSupervisor()  # runs until the node stops
         self.seal_manager = self._create_seal_manager(seal, old_seal)
         self.replication = self._create_replication()
         self.dispatcher = self._create_cluster_and_dispatcher(create_backend)
@@ -114,7 +114,7 @@ class Core:
             self.store.barrier,
             self.config,
             settings,
-            self.auditing.broker,
+            self.audit_manager.broker,
             self.host.metrics,
             self.host.buckets,
             self.require_active,
@@ -154,7 +154,7 @@ class Core:
         return SealManager(
             self.store.barrier,
             seal,
-            make_root_token=self.components.tokens.create_root,
+            create_root_token=self.components.tokens.create_root,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
             discard_root_token=self.components.tokens.revoke_by_value,
@@ -170,7 +170,7 @@ class Core:
     async def start(self) -> None:
         """Open the store. Raises SealConfigInvalid if it was initialized with a seal type that is not configured."""
         await self.store.start()
-        self.auditing.open()
+        self.audit_manager.open()
         self.seal_manager.key_store.check_seal_type()
 
     async def auto_unseal(self) -> None:
@@ -184,19 +184,19 @@ class Core:
             )
             return
         await self.seal_manager.start()
-        joining = self.cluster.joining
-        if joining is not None and self.config.retry_join and not self.seal_manager.is_initialized:
-            joining.start(self.config.retry_join, non_voter=self.config.joins_as_non_voter)
+        joiner = self.cluster.joiner
+        if joiner is not None and self.config.retry_join and not self.seal_manager.is_initialized:
+            joiner.start(self.config.retry_join, non_voter=self.config.joins_as_non_voter)
 
     async def stop(self) -> None:
         """Stop background work, discard the keys and close the store."""
-        if self.cluster.joining is not None:
-            await self.cluster.joining.stop()
+        if self.cluster.joiner is not None:
+            await self.cluster.joiner.stop()
         await self.seal_manager.stop_auto_unseal()  # otherwise an unseal could restart background work
-        await self.afterwards.stop()
+        await self.lifetime_tasks.stop()
         await self._stop_unsealed_work()
         await self.seal_manager.stop()
-        await self.auditing.close()
+        await self.audit_manager.close()
         self.cluster.close()
         await self.store.close()
         self.components.node.close()
@@ -216,10 +216,10 @@ class Core:
         await self.replication.query_other_sites()
         await self.activity.start()
         self.background.start("site lag", self.replication.track_lag)
-        self.auditing.start_delivery()
+        self.audit_manager.start_delivery()
         self.background.start("watch", partial(self.components.watchers.run, self._get_watch_state))
         self.background.start("usage", self.usage.run_flushes)
-        for name, loop in self.host.companions.items():
+        for name, loop in self.host.unsealed_loops.items():
             self.background.start(name, loop)
         _log.info("vault is unsealed")
 
@@ -230,7 +230,7 @@ class Core:
     async def _stop_unsealed_work(self) -> None:
         """Leave the cluster, and stop all work that needs an unsealed barrier."""
         await self._stop_drill()
-        await self.auditing.prepare_for_seal()
+        await self.audit_manager.prepare_for_seal()
         await self.background.stop()
         await self.activity.stop()
         await self.cluster.leave()
@@ -320,7 +320,7 @@ class Core:
         """Send this node's audit chain links to the active node, which stores them as anchors."""
         gateway = self.cluster.gateway
         if gateway is None or self.is_active:
-            await self.auditing.anchors.store_links(self.cluster.node_id, links)
+            await self.audit_manager.anchors.store_links(self.cluster.node_id, links)
         else:
             await gateway.send(AUDIT_MESSAGE_HEADER, msgpack.encode(links))
 
@@ -332,7 +332,7 @@ class Core:
 
     def on_locked_out(self) -> None:
         """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
-        self.afterwards.start("opening", self._seal_and_auto_unseal)
+        self.lifetime_tasks.start("opening", self._seal_and_auto_unseal)
 
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
@@ -376,7 +376,7 @@ class Core:
         """Return the body of `sys/health`."""
         return status.build_health_status(
             self.components,
-            self.auditing,
+            self.audit_manager,
             self.replication.gate,
             is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,

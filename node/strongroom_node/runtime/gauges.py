@@ -53,11 +53,11 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
         return
     yield MetricReading("core.on_hold", 1.0 if is_on_hold else 0.0)
     yield MetricReading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
-    tally = Tally((mount.local, mount.is_auth) for mount in mounts.values())
+    mount_counts = Tally((mount.local, mount.is_auth) for mount in mounts.values())
     for local in (False, True):
         for is_auth in (False, True):
             labels = (("local", str(local).lower()), ("type", "auth" if is_auth else "logical"))
-            yield MetricReading("core.mount_table.num_entries", tally[local, is_auth], labels)
+            yield MetricReading("core.mount_table.num_entries", mount_counts[local, is_auth], labels)
     if core.is_active:
         yield from _collect_connection_readings(core.components)
 
@@ -91,12 +91,12 @@ class UsageCollector:
         due = 0.0
         await asyncio.sleep(FIRST_SCAN_DELAY_SECONDS)
         async with asyncio.TaskGroup() as group:
-            counting: asyncio.Task[None] | None = None
+            scan_task: asyncio.Task[None] | None = None
             while True:
-                is_idle = counting is None or counting.done()
+                is_idle = scan_task is None or scan_task.done()
                 if period and is_idle and time.monotonic() >= due and not self._core.components.barrier.is_sealed:
                     due = time.monotonic() + period
-                    counting = group.create_task(self.count())
+                    scan_task = group.create_task(self.count())
                 await asyncio.sleep(INTERVAL_SECONDS)
                 self._metrics.tick()
                 self._drop_unmounted_series()
@@ -116,17 +116,19 @@ class UsageCollector:
         yield MetricReading("expire.num_irrevocable_leases", await count_keys(leases, "irrevocable"))
         yield MetricReading("identity.num_entities", await count_keys(barrier.view("identity/"), "entity/id"))
         settings = self._metrics.settings
-        ends = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_buckets)
+        histogram = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_buckets)
         async for keys in iter_key_pages(leases, "due"):
-            ends.add(keys)
-        for reading in ends.readings():
+            histogram.add(keys)
+        for reading in histogram.readings():
             yield reading
         if self._core.is_active:
             components = self._core.components
             await components.router.open_routes()
             for configured in components.connections.list_configured(components.router):
-                held = await count_keys(leases, "held/" + build_system_key(configured.mount.accessor, configured.name))
-                yield MetricReading("connections.held_leases", held, _build_connection_labels(configured))
+                held_count = await count_keys(
+                    leases, "held/" + build_system_key(configured.mount.accessor, configured.name)
+                )
+                yield MetricReading("connections.held_leases", held_count, _build_connection_labels(configured))
 
     def _drop_unmounted_series(self) -> None:
         try:
@@ -156,6 +158,6 @@ class LeaseExpiryHistogram:
     def readings(self) -> Iterator[MetricReading]:
         """Yield one reading per non-empty bucket."""
         for number, count in sorted(self._counts.items()):
-            moment = datetime.fromtimestamp((number + 1) * self._bucket, UTC)
-            label = moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
+            bucket_end = datetime.fromtimestamp((number + 1) * self._bucket, UTC)
+            label = bucket_end.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
             yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))

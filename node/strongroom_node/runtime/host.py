@@ -31,7 +31,7 @@ class HostServices:
     buckets: RateLimitBuckets = field(default_factory=RateLimitBuckets)
     """Rate limit counters, shared by all processes of the node."""
     audit_rules: DeviceRestrictions = field(default_factory=DeviceRestrictions)
-    companions: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
+    unsealed_loops: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
     """Loops that run while the node is unsealed."""
     in_flight: Callable[[], dict[str, Any]] = dict
     """Returns the in-flight requests of the node's other processes."""

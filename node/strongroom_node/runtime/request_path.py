@@ -1,4 +1,4 @@
-"""The way from a listener to a pipeline, which the core process and its workers build alike.
+"""The path from a listener to a pipeline, which the core process and its workers build alike.
 
 dispatcher -> gateway -> seal and site checks -> namespace boundary -> the pipeline of one namespace
 """

@@ -33,7 +33,7 @@ def build_snapshot_origin(components: Components, seal_manager: SealManager) -> 
 
 def build_health_status(
     components: Components,
-    auditing: AuditManager,
+    audit_manager: AuditManager,
     site: CoreSiteGate,
     *,
     is_initialized: bool,
@@ -61,11 +61,11 @@ def build_health_status(
         state |= site.describe_health()
     if info.is_on_hold:
         state["on_hold"] = True
-    if auditing.writer.is_failing:
+    if audit_manager.writer.is_failing:
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:
         state["reads_failing"] = True
-    if lagging := sum(feeder.is_lagging for feeder in auditing.deliveries):
+    if lagging := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
         state["lagging_audit_devices"] = lagging
     if info.cluster_name:
         state |= {"cluster_name": info.cluster_name, "cluster_id": info.cluster_id}

@@ -45,7 +45,7 @@ FLUSH_KIND: Final = "usage-flush"
 COUNTING_FORMAT: Final = 3
 """Every node that reads this format counts its requests."""
 
-_BEGAN_KEY: Final = "usage-began"
+_START_TIME_KEY: Final = "usage-began"
 
 OpenUsage = Callable[[str], AbstractContextManager[NamespaceUsage | None]]
 """Keeps a namespace open, by its ID. Yields None if the namespace is deleted or being deleted."""
@@ -182,9 +182,9 @@ class UsageService:
             except Unavailable as error:  # a standby keeps its counters after a 400
                 raise BadRequest(str(error)) from error
             return
-        if self._view.get(_BEGAN_KEY) is None and self._view.all_read(COUNTING_FORMAT):
+        if self._view.get(_START_TIME_KEY) is None and self._view.all_read(COUNTING_FORMAT):
             with self._view.transaction() as tx:
-                tx.put(_BEGAN_KEY, b"%d" % self._core.now())
+                tx.put(_START_TIME_KEY, b"%d" % self._core.now())
             await tx.commit()
         with self._open_usage(namespace_id) as usage:
             if usage is not None:
@@ -196,14 +196,16 @@ class UsageService:
         """Have every node flush, so that a query sees the latest requests. Return what the counters cover."""
         peers = self._core.cluster.list_peers()
         results = await asyncio.gather(self.flush_with_timeout(), *map(_request_flush, peers.values()))
-        return Coverage(int(self._view.get(_BEGAN_KEY) or 0), results.count(False))
+        return Coverage(int(self._view.get(_START_TIME_KEY) or 0), results.count(False))
 
     async def run_maintenance(self) -> None:
         """Maintain the namespaces that received counters, until canceled."""
         if not self._process.is_enabled:
             with self._view.transaction() as tx:
-                if tx.get(_BEGAN_KEY) is not None:  # after this gap, no secret may be reported as unread since then
-                    tx.delete(_BEGAN_KEY)
+                if (
+                    tx.get(_START_TIME_KEY) is not None
+                ):  # after this gap, no secret may be reported as unread since then
+                    tx.delete(_START_TIME_KEY)
             await tx.commit()
             return
         while True:

@@ -391,7 +391,7 @@ def _split_pairs(text: str) -> list[str]:
 def _merge_maps(value: Any) -> Any:
     """Merge a list of maps into one map. HCL blocks become such lists in JSON, and Vault accepts them."""
     if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
-        return {key: item for each in value for key, item in each.items()}
+        return {key: item for mapping in value for key, item in mapping.items()}
     return value
 
 

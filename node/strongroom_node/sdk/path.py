@@ -176,13 +176,13 @@ class Path:
         if self.setting and not (self.read and self.update):
             raise ValueError(f"{self.pattern} is no setting: it cannot be read and written")
         if self.setting:
-            shown = {
-                name: declared
-                for name, declared in self.fields.items()
-                if not (declared.secret or isinstance(declared, Placeholder))
+            public_fields = {
+                name: declaration
+                for name, declaration in self.fields.items()
+                if not (declaration.secret or isinstance(declaration, Placeholder))
             }
-            object.__setattr__(self, "response_fields", {**shown, **self.response_fields})
-        effective = frozenset(name for name, declared in self.fields.items() if not isinstance(declared, Ignored))
+            object.__setattr__(self, "response_fields", {**public_fields, **self.response_fields})
+        effective = frozenset(name for name, declaration in self.fields.items() if not isinstance(declaration, Ignored))
         object.__setattr__(self, "effective_fields", effective.difference(self.captures))
         declared_handlers = {
             Operation.READ: self.read,
@@ -226,13 +226,13 @@ class Path:
 
     def expression(self) -> re.Pattern[str]:
         """Compile the pattern to a regular expression for the mount-relative path, without a trailing slash."""
-        parts, at = [], 0
+        parts, offset = [], 0
         for match in _PLACEHOLDER.finditer(self.pattern):
-            parts.append(re.escape(self.pattern[at : match.start()]))
+            parts.append(re.escape(self.pattern[offset : match.start()]))
             form = {"": _SEGMENT, "+": _REST, "*": _REST_OR_NOTHING}[match[2]]
             parts.append(form.format(match[1]))
-            at = match.end()
-        parts.append(re.escape(self.pattern[at:]))
+            offset = match.end()
+        parts.append(re.escape(self.pattern[offset:]))
         return re.compile("".join(parts), re.DOTALL)
 
 
@@ -242,15 +242,15 @@ class PathTable:
     def __init__(self, paths: tuple[Path, ...]) -> None:
         """Keep the paths. Patterns are compiled on first use, because all those of `sys/` take 60 ms."""
         self.paths = paths
-        self._heads = [path.pattern.split("/", 1)[0] for path in paths]
-        self._literal_heads = frozenset(head for head in self._heads if "{" not in head)
-        self._by_head: dict[str, list[tuple[re.Pattern[str], Path]]] = {}
-        self._rest = self._compile_patterns(None)
+        self._first_segments = [path.pattern.split("/", 1)[0] for path in paths]
+        self._literal_first_segments = frozenset(head for head in self._first_segments if "{" not in head)
+        self._by_first_segment: dict[str, list[tuple[re.Pattern[str], Path]]] = {}
+        self._placeholder_patterns = self._compile_patterns(None)
 
     def _compile_patterns(self, head: str | None) -> list[tuple[re.Pattern[str], Path]]:
         """Compile, in their order, the patterns whose first segment is `head` or has a placeholder."""
-        pairs = zip(self._heads, self.paths, strict=True)
-        return [(path.expression(), path) for own, path in pairs if own == head or "{" in own]
+        pairs = zip(self._first_segments, self.paths, strict=True)
+        return [(path.expression(), path) for path_head, path in pairs if path_head == head or "{" in path_head]
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
         """Return the first matching path and its URL captures.
@@ -262,9 +262,11 @@ class PathTable:
             relative = relative[:-1]
         head = relative.partition("/")[0]
         second: tuple[Path, dict[str, str]] | None = None
-        patterns = self._by_head.get(head) if head in self._literal_heads else self._rest
+        patterns = (
+            self._by_first_segment.get(head) if head in self._literal_first_segments else self._placeholder_patterns
+        )
         if patterns is None:
-            patterns = self._by_head[head] = self._compile_patterns(head)
+            patterns = self._by_first_segment[head] = self._compile_patterns(head)
         for expression, path in patterns:
             path_match = expression.fullmatch(relative)
             if path_match is None:

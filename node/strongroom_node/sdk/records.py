@@ -152,7 +152,7 @@ class Records(Generic[T]):
         if self._name_of is None or "%CF%8" not in key or engine.tells_case:
             return [key]
         keys = list_stored_spellings(key, lambda start: source.list_page(self.folder, start, 1))
-        return [each for each in keys if self.get(source, each) is not None] or [key]
+        return [spelling for spelling in keys if self.get(source, spelling) is not None] or [key]
 
     def find(self, engine: Any, request: Request) -> T | None:
         """Return the record that a request names, or None."""
@@ -224,7 +224,7 @@ class Records(Generic[T]):
             update = partial(self._write_within_limit, update)
         if works_on_hold is None and (write is None or decide is not None) and delete in {None, self.delete}:
             works_on_hold = True
-        one = Path(
+        record_path = Path(
             pattern,
             fields=fields,
             read=read if describe is None else partial(self._read, describe),
@@ -239,10 +239,12 @@ class Records(Generic[T]):
             help=help,
         )
         if not is_folder:
-            return (one,)
-        folder = pattern.rpartition("/")[0]
+            return (record_path,)
+        list_pattern = pattern.rpartition("/")[0]
         prefix = (lambda _engine, _captures: self.folder) if watchable else None
-        return Path(folder, fields=PAGE_FIELDS, list=list or self.list, listing=prefix, help=list_help), one
+        return Path(
+            list_pattern, fields=PAGE_FIELDS, list=list or self.list, listing=prefix, help=list_help
+        ), record_path
 
     async def _read(self, describe: Callable[[T], dict[str, Any]], engine: Any, request: Request) -> Response | None:
         record = self.find(engine, request)

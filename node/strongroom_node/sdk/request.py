@@ -160,13 +160,17 @@ class Request(Call):
         value = self.fields.get(name)
         if value is not None:
             return value
-        declared = None if self.declaration is None else self.declaration.fields.get(name)
-        return default if declared is None or declared.default is None else declared.default_value()
+        field_declaration = None if self.declaration is None else self.declaration.fields.get(name)
+        return (
+            default
+            if field_declaration is None or field_declaration.default is None
+            else field_declaration.default_value()
+        )
 
     def header(self, name: str) -> str:
         """Return a passthrough header of the mount, or "" if it is absent or contains the caller's token."""
-        passed = () if self.mount is None else self.mount.config.passthrough_request_headers
-        value = self.headers.get(name, "") if name.lower() in (one.lower() for one in passed) else ""
+        passthrough_names = () if self.mount is None else self.mount.config.passthrough_request_headers
+        value = self.headers.get(name, "") if name.lower() in (allowed.lower() for allowed in passthrough_names) else ""
         return "" if self.token and self.token in value else value
 
     @property

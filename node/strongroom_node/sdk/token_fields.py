@@ -66,7 +66,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     def describe(self) -> dict[str, Any]:
         """Return the parameters as they appear in a read of the user or role."""
-        shown = {
+        data = {
             "alias_metadata": dict(self.alias_custom_metadata or {}),
             "token_bound_cidrs": list(self.bound_cidrs),
             "token_explicit_max_ttl": int(self.explicit_max_ttl),
@@ -79,7 +79,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
             "token_ttl": int(self.ttl),
             "token_type": self.type,
         }
-        return shown | {name: shown[f"token_{name}"] for name in self.replaced}
+        return data | {name: data[f"token_{name}"] for name in self.replaced}
 
     def _get_display_policies(self) -> tuple[str, ...]:
         """Return the policies as given, unless a first-release node, which knows only `policies`, has changed them."""

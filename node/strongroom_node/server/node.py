@@ -124,7 +124,7 @@ class ServerNode:
             lambda: collect_certificate_metrics(self.listeners),
         ]
         self.core.cluster.register_metrics(self.metrics)
-        register_audit_metrics(self.core.auditing, self.metrics)
+        register_audit_metrics(self.core.audit_manager, self.metrics)
 
     def _build_host(self, shared_memory: NodeSharedMemory | None) -> HostServices:
         """Build the interface through which the core uses this process."""
@@ -132,7 +132,7 @@ class ServerNode:
             metrics=self.metrics,
             buckets=RateLimitBuckets() if shared_memory is None else shared_memory.buckets,
             audit_rules=build_audit_rules(self.config, self.options),
-            companions={} if shared_memory is None else {"workers": self._run_workers},
+            unsealed_loops={} if shared_memory is None else {"workers": self._run_workers},
             in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
             log_levels=self._log.levels,
             set_log_level=self._set_log_level,
@@ -279,7 +279,7 @@ class ServerNode:
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
         for setting in reload_plan.needs_restart:
             _log.warning("changed setting requires a restart", setting=setting)
-        self.core.auditing.reload(build_audit_rules(self.config, self.options))
+        self.core.audit_manager.reload(build_audit_rules(self.config, self.options))
         is_success = all((self._seals.reload(self.config.seals), self._reload_listeners()))
         self._renewal.wake()
         _log.info("configuration reloaded", changed=",".join(reload_plan.changed))

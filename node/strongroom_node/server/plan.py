@@ -160,6 +160,6 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         joins_as_non_voter=raft is not None and raft.retry_join_as_non_voter,
         snapshot_dirs=config.snapshot_dirs,
         undo_window=config.undo_window,
-        folder=get_storage_directory(config),
+        data_directory=get_storage_directory(config),
         tracks_usage=not config.disable_usage_tracking,
     )

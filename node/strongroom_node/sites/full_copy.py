@@ -119,7 +119,7 @@ def _reencrypt_local_records(
 
 async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
-    directory = context.config.folder or archives.restorer.directory.parent
+    directory = context.config.data_directory or archives.restorer.directory.parent
     path = directory / f"before-copy-{context.history.end.log_index}.snap"
     with closing(IOThread("snapshot")) as thread:
         await _write_snapshot(archives, path, thread)

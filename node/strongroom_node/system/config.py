@@ -47,7 +47,10 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
     stored = {
         "enabled": True,
         "allowed_origins": origins,
-        "allowed_headers": [*CORS_HEADERS, *(h for h in request.get("allowed_headers") or [] if h not in CORS_HEADERS)],
+        "allowed_headers": [
+            *CORS_HEADERS,
+            *(name for name in request.get("allowed_headers") or [] if name not in CORS_HEADERS),
+        ],
         "allow_credentials": bool(request.get("allow_credentials", False)),
     }
     await engine.components.settings.write("cors", stored)

@@ -18,7 +18,7 @@ async def list_connections(engine: "SystemEngine", _request: Request) -> Respons
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
     await engine.components.router.open_routes()
     configured = engine.components.connections.list_configured(engine.components.router)
-    return Response(data={"connections": [await _describe_connection(engine, each) for each in configured]})
+    return Response(data={"connections": [await _describe_connection(engine, system) for system in configured]})
 
 
 async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSystem) -> dict[str, Any]:

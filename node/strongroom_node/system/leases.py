@@ -138,9 +138,9 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
         if limit is None or len(irrevocable) <= limit:
             irrevocable += store.list_irrevocable(-1 if limit is None else limit + 1 - len(irrevocable))
         total += sum(store.count_irrevocable().values())
-    listed = irrevocable if limit is None else irrevocable[:limit]
-    leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in listed]
-    warnings = [TRUNCATED_WARNING] if len(listed) < len(irrevocable) else []
+    page = irrevocable if limit is None else irrevocable[:limit]
+    leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in page]
+    warnings = [TRUNCATED_WARNING] if len(page) < len(irrevocable) else []
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
 
 

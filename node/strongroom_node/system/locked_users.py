@@ -20,8 +20,12 @@ async def list_locked_users(engine: "SystemEngine", request: Request) -> Respons
         components.descendants.find_within(namespace_id) for namespace_id in components.lockout.list_namespace_ids()
     )
     namespaces = sorted({components.namespace, *filter(None, namespace_records)}, key=lambda namespace: namespace.path)
-    listed = [_describe_namespace(components, namespace, request.get("mount_accessor", "")) for namespace in namespaces]
-    return Response(data={"by_namespace": listed, "total": sum(namespace["counts"] for namespace in listed)})
+    descriptions = [
+        _describe_namespace(components, namespace, request.get("mount_accessor", "")) for namespace in namespaces
+    ]
+    return Response(
+        data={"by_namespace": descriptions, "total": sum(namespace["counts"] for namespace in descriptions)}
+    )
 
 
 def _describe_namespace(components: Components, namespace: Namespace, accessor_filter: str) -> dict[str, Any]:

@@ -108,7 +108,9 @@ async def scan_descendants(engine: "SystemEngine", request: Request) -> Response
     """List all descendants, each before its own children."""
     after = (engine.components.namespace.path + request.page[0]).removesuffix("/").split("/")
     records = engine.descendants.iter_descendants()
-    return await _list_records(engine, request, (each async for each in records if each.path[:-1].split("/") > after))
+    return await _list_records(
+        engine, request, (record async for record in records if record.path[:-1].split("/") > after)
+    )
 
 
 async def _list_records(

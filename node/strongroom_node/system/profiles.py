@@ -44,12 +44,12 @@ async def _profile_cpu(request: Request) -> Profile:
         raise BadRequest(f"seconds must be from 1 to {PROFILE_SECONDS_MAX}")
     if _sampling.locked():
         raise Unavailable("another profile is in progress; retry when it has finished")
-    is_over = threading.Event()
+    stop_event = threading.Event()
     async with _sampling:
         try:
-            return await asyncio.to_thread(profilers.profile_cpu, seconds, is_over)
+            return await asyncio.to_thread(profilers.profile_cpu, seconds, stop_event)
         finally:
-            is_over.set()  # stop sampling if the request is canceled or the node shuts down
+            stop_event.set()  # stop sampling if the request is canceled or the node shuts down
 
 
 _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = {
@@ -69,10 +69,10 @@ async def list_profiles(_engine: "SystemEngine", _request: Request) -> Response:
 
 
 def _declare_path(name: str) -> Path:
-    summary, take = _KINDS[name]
+    summary, collect_profile = _KINDS[name]
 
     async def read(_engine: "SystemEngine", request: Request) -> Response:
-        profile = await take(request)
+        profile = await collect_profile(request)
         if request.get("debug"):
             return Response(
                 raw=EncodedResponse(200, format_text(profile).encode(errors="replace"), "text/plain; charset=utf-8")
@@ -80,7 +80,7 @@ def _declare_path(name: str) -> Path:
         return Response(raw=EncodedResponse(200, encode_pprof(profile, time.time_ns()), "application/octet-stream"))
 
     fields = {"debug": Int("1 for text.", query=True)}
-    if take is _profile_cpu:
+    if collect_profile is _profile_cpu:
         fields["seconds"] = Int(f"Sampling duration in seconds, at most {PROFILE_SECONDS_MAX}.", query=True)
     return Path(
         f"pprof/{name}", fields=fields, read=read, where=Where.OWN, on_secondary=OnSecondary.LOCAL, help=summary

@@ -86,8 +86,8 @@ def normalize_quota_path(root: Components, path: str) -> str:
     if not path:
         return ""
     normalized = path if path.endswith(("/", "*")) else path + "/"
-    namespace_id, rest = root.descendants.locate(normalized)
-    if not rest:
+    namespace_id, relative_path = root.descendants.locate(normalized)
+    if not relative_path:
         return normalized
     with root.descendants.keep_open(namespace_id) as components:
         relative = path.removeprefix(components.namespace.path)

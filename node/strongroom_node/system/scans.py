@@ -49,6 +49,6 @@ class ScanScheduler:
                     return
 
     async def wait_for_turn(self) -> None:
-        """Give way to other requests and scans, between slices that may have to await something themselves."""
+        """Yield to other requests and scans, between slices that may have to await something themselves."""
         async with self._lock:
             await asyncio.sleep(0)

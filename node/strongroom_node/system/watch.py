@@ -82,8 +82,8 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     previous = validate_indexes(request.get("paths") or {}, leases)
     names = _group_by_namespace(components, previous, leases)
     for namespace_id, paths in names.items():
-        with suppress(NotFound), components.descendants.keep_open(namespace_id) as opened:
-            await _load_acls(opened, request, entry, paths.values())
+        with suppress(NotFound), components.descendants.keep_open(namespace_id) as target_components:
+            await _load_acls(target_components, request, entry, paths.values())
     uncounted = {name for name in previous if name not in leases}
     query = _Query(request.token, request.remote_address, previous, names, frozenset(leases), uncounted)
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
@@ -131,14 +131,14 @@ async def _compute_watch_result(
     Each slice looks up the token and its policies again, so that it reports no write that follows a revocation.
     """
     current: dict[str, int | str] = dict.fromkeys(query.previous, _UNWATCHABLE)
-    keys_left = KEYS_MAX
+    remaining_keys = KEYS_MAX
     for namespace_id, names in query.names.items():
         pending = deque(names.items())
         try:
             while pending:
                 with descendants.keep_open(namespace_id) as components:
                     components.descendants.require_unlocked()
-                    keys_left = _read_indexes(components, query, pending, current, keys_left, pacer)
+                    remaining_keys = _read_indexes(components, query, pending, current, remaining_keys, pacer)
                 await pacer.add_work(0)
         except PolicyNotCompiled:
             return build_empty_result(POLICIES_CHANGED)
@@ -154,7 +154,7 @@ def _read_indexes(
     query: _Query,
     pending: deque[tuple[str, str]],
     current: dict[str, int | str],
-    keys_left: int,
+    remaining_keys: int,
     pacer: Pacer,
 ) -> int:
     """Move one slice of a namespace's names from `pending` to `current`, and return what remains of the budget.
@@ -167,22 +167,22 @@ def _read_indexes(
     if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
         current |= dict.fromkeys(query.names[components.namespace.id], _DENIED)
         pending.clear()
-        return keys_left
-    acl = resolver.get_acl(entry, policies, at_once=False)
+        return remaining_keys
+    acl = resolver.get_acl(entry, policies, inline=False)
     while pending:
         name, path = pending.popleft()
         if name in query.leases:
             current[name] = _get_lease_validity(components, entry, name)
         else:
-            current[name], key_count = _get_path_index(components, acl, path, has_budget=keys_left > 0)
-            keys_left -= key_count
+            current[name], key_count = _get_path_index(components, acl, path, has_budget=remaining_keys > 0)
+            remaining_keys -= key_count
         if name in query.uncounted:
             query.uncounted.remove(name)
             if isinstance(current[name], int) and components.usage.identify(path) is not None:
                 components.usage.requests.count_watch(entry, path)
         if pacer.is_due:
             break
-    return keys_left
+    return remaining_keys
 
 
 def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str) -> int | str:

@@ -131,51 +131,54 @@ def require_alias(token_request: TokenRequest, role: TokenRole | None) -> str:
 
 
 def draft_token(
-    token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext
+    token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
 ) -> TokenDraft:
     """Determine the properties of the new token. Raise BadRequest if the request is not allowed."""
     kind = _resolve_token_type(token_request, role)
-    _validate_custom_id(token_request.id, is_sudo=around.is_sudo)
-    policies = _resolve_policies(token_request, parent, role, is_sudo=around.is_sudo)
+    _validate_custom_id(token_request.id, is_sudo=context.is_sudo)
+    policies = _resolve_policies(token_request, parent, role, is_sudo=context.is_sudo)
     _require_assignable(policies, parent, kind)
-    is_orphan = _is_orphan(token_request, role, around)
-    if token_request.period > 0 and not around.is_sudo:
+    is_orphan = _is_orphan(token_request, role, context)
+    if token_request.period > 0 and not context.is_sudo:
         raise BadRequest("root or sudo privileges required to create periodic token")
     entry = TokenEntry(
         key="",
         parent="" if is_orphan else parent.key,
         policies=policies,
-        path=around.path + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
+        path=context.path + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
         meta=token_request.meta,
         display_name=_sanitize_display_name(token_request.display_name),
         num_uses=_resolve_num_uses(token_request, role),
-        creation_time=around.now,
+        creation_time=context.now,
         explicit_max_ttl=token_request.explicit_max_ttl,
         period=token_request.period,
         renewable=token_request.renewable and kind == "service" and (role is None or role.renewable),
         type=kind,
-        entity_id=around.entity_id or ("" if is_orphan else parent.entity_id),
+        entity_id=context.entity_id or ("" if is_orphan else parent.entity_id),
         role="" if role is None else role.name,
-        bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(around.entity_id)),
+        bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(context.entity_id)),
         no_default_policy=token_request.no_default_policy,
     )
-    return _apply_lifetime(entry, token_request, parent, role, around)
+    return _apply_lifetime(entry, token_request, parent, role, context)
 
 
 def _apply_lifetime(
-    entry: TokenEntry, requested: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext
+    entry: TokenEntry, requested: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
 ) -> TokenDraft:
     explicit_max, period, warnings = _apply_role_limits(requested, role)
     ttl, is_root = requested.ttl, ROOT in entry.policies
     expire_time = 0.0
     if period > 0 or ttl > 0 or not is_root:
         granted = compute_ttl(
-            RequestedTTL(ttl=ttl, period=period, explicit_max_ttl=explicit_max), around.limits, around.now, around.now
+            RequestedTTL(ttl=ttl, period=period, explicit_max_ttl=explicit_max),
+            context.limits,
+            context.now,
+            context.now,
         )
         ttl, expire_time = granted.ttl, granted.expire_time
         warnings += granted.warnings
     elif explicit_max > 0:
-        ttl, expire_time = explicit_max, around.now + explicit_max
+        ttl, expire_time = explicit_max, context.now + explicit_max
     if ttl:
         return TokenDraft(replace(entry, creation_ttl=ttl, expire_time=expire_time), warnings)
     if parent.creation_ttl:
@@ -302,14 +305,14 @@ def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str
         raise BadRequest("batch tokens cannot be root tokens")
 
 
-def _is_orphan(requested: TokenRequest, role: TokenRole | None, around: CreationContext) -> bool:
+def _is_orphan(requested: TokenRequest, role: TokenRole | None, context: CreationContext) -> bool:
     if role is not None:
         return role.orphan
     if requested.no_parent:
-        if not around.is_sudo:
+        if not context.is_sudo:
             raise BadRequest("root or sudo privileges required to create orphan token")
         return True
-    return around.is_orphan_path
+    return context.is_orphan_path
 
 
 def _resolve_bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orphan: bool) -> tuple[str, ...]:

@@ -61,7 +61,7 @@ async def _create_token(
     if home := engine.store.namespace.token_home:
         parent = creation.restrict_to_namespace(requested, parent, home, is_sudo=support.is_sudo(request))
     alias = creation.require_alias(requested, role)
-    around = creation.CreationContext(
+    context = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
         is_sudo=requested.needs_sudo and support.is_sudo(request),
@@ -69,7 +69,7 @@ async def _create_token(
         now=engine.store.now(),
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
-    draft = creation.draft_token(requested, parent, role, around)
+    draft = creation.draft_token(requested, parent, role, context)
     token, entry = await engine.store.create(draft.entry, token=requested.id)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     missing = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
@@ -166,15 +166,15 @@ async def renew_accessor(engine: TokenEngine, request: Request) -> Response:
 async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry, token: str) -> Response:
     require_renewable(entry)
     increment = max(0.0, request.get("increment", 0.0))
-    wished = await _resolve_renewal_ttls(engine, request, entry)
+    requested_ttl = await _resolve_renewal_ttls(engine, request, entry)
     limits = engine.support.get_mount_ttl_limits(entry.path)
 
     def decide(stored: TokenEntry) -> GrantedTTL:
         requested = msgspec.structs.replace(
-            wished,
+            requested_ttl,
             increment=increment,
-            max_ttl=min_positive(stored.max_ttl, wished.max_ttl),
-            explicit_max_ttl=min_positive(stored.explicit_max_ttl, wished.explicit_max_ttl),
+            max_ttl=min_positive(stored.max_ttl, requested_ttl.max_ttl),
+            explicit_max_ttl=min_positive(stored.explicit_max_ttl, requested_ttl.explicit_max_ttl),
         )
         return compute_ttl(requested, limits, stored.creation_time, engine.store.now())
 
@@ -187,12 +187,16 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
 
 async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: TokenEntry) -> RequestedTTL:
     """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
-    same = RequestedTTL(ttl=entry.ttl, period=entry.period)
+    unchanged_ttl = RequestedTTL(ttl=entry.ttl, period=entry.period)
     if not entry.path.startswith("auth/token/"):
         params = await engine.support.renew_login(entry, request)
-        return same if params is None else RequestedTTL(ttl=params.ttl, period=params.period, max_ttl=params.max_ttl)
+        return (
+            unchanged_ttl
+            if params is None
+            else RequestedTTL(ttl=params.ttl, period=params.period, max_ttl=params.max_ttl)
+        )
     if not entry.role:
-        return same
+        return unchanged_ttl
     role = engine.get_role(entry.role)
     if role is None:
         raise BadRequest(f'failed to renew entry: original token role "{entry.role}" could not be found, not renewing')

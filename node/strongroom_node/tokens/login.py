@@ -12,7 +12,7 @@ from strongroom_node.tokens.creation import TokenDraft
 from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, sanitize_policies
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 
-_FORCED: Final = ("service", "batch")
+_FORCED_TYPES: Final = ("service", "batch")
 
 
 class LoginContext(msgspec.Struct, frozen=True):
@@ -27,14 +27,14 @@ def draft_login_token(
     login: Login, entity_id: str, identity_policies: tuple[str, ...], context: LoginContext, now: float
 ) -> TokenDraft:
     """Determine the properties of a login's token. Raise BadRequest for policies that a login may not grant."""
-    wished = login.token
-    policies = sanitize_policies(wished.policies, add_default=not wished.no_default_policy)
+    params = login.token
+    policies = sanitize_policies(params.policies, add_default=not params.no_default_policy)
     _require_assignable(sanitize_policies([*policies, *identity_policies], add_default=False))
     requested = RequestedTTL(
-        ttl=wished.ttl, period=wished.period, max_ttl=wished.max_ttl, explicit_max_ttl=wished.explicit_max_ttl
+        ttl=params.ttl, period=params.period, max_ttl=params.max_ttl, explicit_max_ttl=params.explicit_max_ttl
     )
     granted = compute_ttl(requested, context.limits, now, now)
-    kind, warnings = _resolve_token_type(wished, context.token_type), list(granted.warnings)
+    kind, warnings = _resolve_token_type(params, context.token_type), list(granted.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,
@@ -45,29 +45,29 @@ def draft_login_token(
         creation_ttl=granted.ttl,
         type="batch",
         entity_id=entity_id,
-        bound_cidrs=wished.bound_cidrs,
-        no_default_policy=wished.no_default_policy,
+        bound_cidrs=params.bound_cidrs,
+        no_default_policy=params.no_default_policy,
     )
     if kind == "service":  # a batch token is neither stored nor renewed
         entry = msgspec.structs.replace(
             entry,
             type="service",
             renewable=True,
-            num_uses=wished.num_uses,
-            explicit_max_ttl=wished.explicit_max_ttl,
-            max_ttl=wished.max_ttl,
-            period=wished.period,
+            num_uses=params.num_uses,
+            explicit_max_ttl=params.explicit_max_ttl,
+            max_ttl=params.max_ttl,
+            period=params.period,
             internal=login.internal,
         )
-    elif wished.num_uses:
+    elif params.num_uses:
         warnings.append("token_num_uses has no effect: the mount issues only batch tokens, whose uses are not counted")
     return TokenDraft(entry, warnings)
 
 
-def _resolve_token_type(wished: TokenParams, of_mount: str) -> str:
+def _resolve_token_type(params: TokenParams, mount_token_type: str) -> str:
     """Return "service" or "batch". A use limit selects a service token unless the mount forces a type."""
-    kind = get_token_type(wished.type, of_mount)
-    return "service" if wished.num_uses and of_mount not in _FORCED else kind
+    kind = get_token_type(params.type, mount_token_type)
+    return "service" if params.num_uses and mount_token_type not in _FORCED_TYPES else kind
 
 
 def _require_assignable(policies: tuple[str, ...]) -> None:
@@ -78,14 +78,14 @@ def _require_assignable(policies: tuple[str, ...]) -> None:
             raise BadRequest(f'cannot assign policy "{name}"')
 
 
-def get_token_type(wished: str, of_mount: str) -> str:
+def get_token_type(requested_type: str, mount_token_type: str) -> str:
     """Return "service" or "batch".
 
     The order of precedence is the mount's forced type, the requested type, then the mount's default.
     """
-    if of_mount in _FORCED:
-        return of_mount
-    if wished in _FORCED:
-        return wished
-    default = wished if wished in {"default-service", "default-batch"} else of_mount
+    if mount_token_type in _FORCED_TYPES:
+        return mount_token_type
+    if requested_type in _FORCED_TYPES:
+        return requested_type
+    default = requested_type if requested_type in {"default-service", "default-batch"} else mount_token_type
     return "batch" if default == "default-batch" else "service"

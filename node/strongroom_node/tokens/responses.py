@@ -68,9 +68,9 @@ def describe_token(entry: TokenEntry, token: str, identity_policies: tuple[str, 
     return data
 
 
-def format_timestamp(at: float) -> str | None:
+def format_timestamp(seconds: float) -> str | None:
     """Format Unix seconds as RFC 3339. Return None for 0."""
-    return format_micros(micros(at)) if at else None
+    return format_micros(micros(seconds)) if seconds else None
 
 
 TOKEN_DETAILS: Final[dict[str, Field]] = {

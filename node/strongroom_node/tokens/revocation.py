@@ -53,7 +53,7 @@ class TokenTree:
     async def revoke(self, keys: Iterable[str]) -> None:
         """Delete tokens and all their descendants. Return once all deletions are committed."""
         stack = [_Revocation(self, key) for key in reversed(dict.fromkeys(keys))]
-        commits = CommitPipeline(self._index.turns)
+        commits = CommitPipeline(self._index.pacer)
         while stack:
             await commits.wait_for_slot()
             with self._view.transaction() as tx:
@@ -80,8 +80,8 @@ class TokenTree:
                 else:
                     stack.append(_Revocation(tree, child_key, f"parent/{key}/{child}", self))
             return cost + 1
-        cost, is_gone = self._delete_token(tx, key, steps)
-        if is_gone:
+        cost, is_deleted = self._delete_token(tx, key, steps)
+        if is_deleted:
             stack.pop()
             if parent_tree is not None:
                 tx.at(parent_tree._view).delete(link)  # noqa: SLF001
@@ -89,8 +89,8 @@ class TokenTree:
 
     async def revoke_orphan(self, key: str) -> None:
         """Delete one token and turn its children into orphans, in all namespaces."""
-        is_gone = False
-        while not is_gone:
+        is_deleted = False
+        while not is_deleted:
             with self._view.transaction() as tx:
                 children = tx.list_page(f"parent/{key}", limit=STEPS_MAX)
                 shadows = [child for child in children if "." in child]
@@ -100,8 +100,8 @@ class TokenTree:
                 if shadows or len(children) == STEPS_MAX:
                     self._mark_revoked(tx, key, "spare", is_root=True)
                 else:
-                    _, is_gone = self._delete_token(tx, key, STEPS_MAX)
-                    if not is_gone:
+                    _, is_deleted = self._delete_token(tx, key, STEPS_MAX)
+                    if not is_deleted:
                         self._mark_revoked(tx, key, "spare", is_root=True)
             await tx.commit()
             for shadow in shadows:
@@ -125,7 +125,7 @@ class TokenTree:
         if packed is not None:
             tx.put("id/" + child, encode_entry(replace(decode_entry(packed), parent="")))
 
-    def _mark_revoked(self, tx: Transaction, key: str, how: str, *, is_root: bool) -> int:
+    def _mark_revoked(self, tx: Transaction, key: str, mode: str, *, is_root: bool) -> int:
         """Mark a token as revoked, so that it is rejected from now on. Return the cost.
 
         Only the root of a revocation is scheduled in the expiration index, because its descendants are reachable from
@@ -135,11 +135,11 @@ class TokenTree:
         entry = None if packed is None else decode_entry(packed)
         if entry is None or entry.revoked:
             return 1
-        marked = replace(entry, revoked=how)
+        revoked_entry = replace(entry, revoked=mode)
         if is_root:
             self._index.set_due(tx, build_due_name(entry), entry.due, DUE_IMMEDIATELY, key)
-            marked = replace(marked, due=DUE_IMMEDIATELY)
-        tx.put("id/" + key, encode_entry(marked))
+            revoked_entry = replace(revoked_entry, due=DUE_IMMEDIATELY)
+        tx.put("id/" + key, encode_entry(revoked_entry))
         return 3
 
     def _delete_token(self, tx: Transaction, key: str, steps: int) -> tuple[int, bool]:
@@ -152,10 +152,10 @@ class TokenTree:
         if cost >= steps:
             self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False
-        room = steps - cost
-        cubbyhole = tx.at(self._cubbyholes).delete_tree(key, room)
+        remaining_steps = steps - cost
+        cubbyhole = tx.at(self._cubbyholes).delete_tree(key, remaining_steps)
         cost += cubbyhole + 1
-        if cubbyhole >= room:
+        if cubbyhole >= remaining_steps:
             self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False
         packed = tx.get("id/" + key)
@@ -211,10 +211,10 @@ class TokenTree:
         return tx.get("id/" + (parent if "." in child else child)) is None  # a shadow's record is not stored here
 
     async def _remove_cubbyhole(self, key: str) -> int:
-        removed, is_gone = 0, False
-        while not is_gone:
+        removed, is_deleted = 0, False
+        while not is_deleted:
             with self._view.transaction() as tx:
                 count = 0 if tx.get("id/" + key) is not None else tx.at(self._cubbyholes).delete_tree(key, STEPS_MAX)
             await tx.commit()
-            removed, is_gone = removed + count, count < STEPS_MAX
+            removed, is_deleted = removed + count, count < STEPS_MAX
         return removed

@@ -17,12 +17,12 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
         raise BadRequest("role name cannot be empty")
     maximum = engine.support.get_mount_ttl_limits("auth/token/").max
 
-    def changed(before: TokenRole | None, request: Request) -> TokenRole:
+    def apply_changes(before: TokenRole | None, request: Request) -> TokenRole:
         role, role_warnings = update_role(before or TokenRole(name=name), request, maximum)
         warnings.extend(role_warnings)
         return role
 
-    await ROLES.change(engine, request, changed)
+    await ROLES.change(engine, request, apply_changes)
     return Response(warnings=warnings) if warnings else None
 
 

@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies
 
 _SUFFIX: Final = re.compile(r"\w[\w.-]+\w")
-_SUFFIX_SHOWN: Final = r"\w[\w-.]+\w"
+_SUFFIX_DESCRIPTION: Final = r"\w[\w-.]+\w"
 _TYPES: Final = ("service", "batch", "default-service", "default-batch")
 
 
@@ -160,15 +160,15 @@ def describe_role(role: TokenRole) -> dict[str, Any]:
     return data
 
 
-def _read_renamed_field(request: Request, old: str) -> dict[str, Any]:
+def _read_renamed_field(request: Request, deprecated_name: str) -> dict[str, Any]:
     """Read a field under its current or deprecated name. Keep the deprecated field only if the request used it."""
-    new = f"token_{old}"
-    empty: Any = () if old == "bound_cidrs" else 0.0
+    new = f"token_{deprecated_name}"
+    empty: Any = () if deprecated_name == "bound_cidrs" else 0.0
     if request.has(new):
-        return {new: _parse_field_value(old, request.get(new)), old: empty}
-    if request.has(old):
-        value = _parse_field_value(old, request.get(old))
-        return {new: value, old: value}
+        return {new: _parse_field_value(deprecated_name, request.get(new)), deprecated_name: empty}
+    if request.has(deprecated_name):
+        value = _parse_field_value(deprecated_name, request.get(deprecated_name))
+        return {new: value, deprecated_name: value}
     return {}
 
 
@@ -178,7 +178,7 @@ def _parse_field_value(name: str, value: Any) -> Any:
 
 def _validate_path_suffix(suffix: str) -> str:
     if suffix and not _SUFFIX.fullmatch(suffix):
-        raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_SHOWN}")
+        raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_DESCRIPTION}")
     return suffix
 
 

@@ -36,7 +36,7 @@ from strongroom_storage.view import StorageView
 LAST_USE_SECONDS_MAX: Final = 300.0
 """A token whose last use was interrupted by a crash is revoked after this time; no request runs longer."""
 
-ENDED_MAX: Final = 256
+EXPIRED_MAX: Final = 256
 """Maximum number of expired tokens omitted from an accessor list. More exist only while revocation is delayed."""
 
 
@@ -149,7 +149,7 @@ class TokenStore:
         Expired tokens that are still stored are found at the start of the expiration index instead.
         """
         now = self.now()
-        expired = {due.token for due in self._index.list_due(ENDED_MAX, now) if due.at <= now}
+        expired = {due.token for due in self._index.list_due(EXPIRED_MAX, now) if due.at <= now}
         names = self._view.list_page("accessor", after=after, limit=limit)
         accessors = []
         for name in names:
@@ -234,17 +234,17 @@ class TokenStore:
 
     # --- creating
 
-    async def create(self, draft: TokenEntry, *, token: str = "", leased: bool = True) -> tuple[str, TokenEntry]:
+    async def create(self, draft: TokenEntry, *, token: str = "", has_lease: bool = True) -> tuple[str, TokenEntry]:
         """Create a service or batch token. See `create_in`."""
         if draft.type == "batch":
             return self._create_batch(draft)
         with self._view.transaction() as tx:
-            created = self.create_in(tx, draft, token=token, leased=leased)
+            created = self.create_in(tx, draft, token=token, has_lease=has_lease)
         await tx.commit()
         return created
 
     def create_in(
-        self, tx: Transaction, draft: TokenEntry, *, token: str = "", leased: bool = True
+        self, tx: Transaction, draft: TokenEntry, *, token: str = "", has_lease: bool = True
     ) -> tuple[str, TokenEntry]:
         """Create a service token in the caller's transaction. Return the token and its entry.
 
@@ -268,7 +268,7 @@ class TokenStore:
             accessor=accessor,
             expire_time=expire_time,
             ttl=draft.ttl or draft.creation_ttl,
-            lease_id=f"{draft.path}/{key}{self._suffix}" if leased else "",
+            lease_id=f"{draft.path}/{key}{self._suffix}" if has_lease else "",
             namespace=self._home,
             due=expire_time,
         )
@@ -299,13 +299,13 @@ class TokenStore:
         self._index.set_due(tx, build_due_name(entry), 0.0, entry.due, key)
 
     async def create_root(
-        self, *, token_id: str = "", path: str = "auth/token/root", display_name: str = "root", leased: bool = False
+        self, *, token_id: str = "", path: str = "auth/token/root", display_name: str = "root", has_lease: bool = False
     ) -> str:
         """Create and return a non-expiring root token, for init and root generation. Dev mode sets `token_id`."""
         draft = TokenEntry(
             key="", policies=("root",), path=path, display_name=display_name, creation_time=self.now(), renewable=False
         )
-        token, _ = await self.create(draft, token=token_id, leased=leased)
+        token, _ = await self.create(draft, token=token_id, has_lease=has_lease)
         return token
 
     def _create_batch(self, draft: TokenEntry) -> tuple[str, TokenEntry]:

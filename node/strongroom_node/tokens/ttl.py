@@ -43,7 +43,7 @@ def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: f
     Both times are rounded down to whole seconds, so that a lease renewed immediately reports its full TTL. The expiry
     itself never exceeds the exact limit. Raises BadRequest if the max TTL has already been reached.
     """
-    longest = min([limits.max, *(most for most in (requested.max_ttl, requested.explicit_max_ttl) if most > 0)])
+    longest = min([limits.max, *(limit for limit in (requested.max_ttl, requested.explicit_max_ttl) if limit > 0)])
     if longest <= 0:
         raise BadRequest("max TTL must be greater than zero")
     warnings: list[str] = []
@@ -51,8 +51,8 @@ def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: f
         ttl = requested.period
         if ttl > longest:
             warnings.append(
-                f'period of "{short(ttl)}" exceeded the effective max_ttl of "{short(longest)}"; '
-                "period value is capped accordingly"
+                f'period of "{format_short_duration(ttl)}" exceeded the effective max_ttl of '
+                f'"{format_short_duration(longest)}"; period value is capped accordingly'
             )
             ttl = longest
         allowed = requested.explicit_max_ttl
@@ -66,7 +66,8 @@ def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: f
         raise BadRequest("past the max TTL, cannot renew")
     if ttl > left:
         warnings.append(
-            f'TTL of "{short(ttl)}" exceeded the effective max_ttl of "{short(left)}"; TTL value is capped accordingly'
+            f'TTL of "{format_short_duration(ttl)}" exceeded the effective max_ttl of '
+            f'"{format_short_duration(left)}"; TTL value is capped accordingly'
         )
         ttl = left
     return GrantedTTL(ttl, min(now + ttl, start + allowed), warnings)
@@ -82,7 +83,7 @@ def compute_remaining(expire_time: float, now: float) -> int:
     return max(0, int(expire_time - round(now))) if expire_time else 0
 
 
-def short(seconds: float) -> str:
+def format_short_duration(seconds: float) -> str:
     """Format a duration for warnings, such as "768h", "1h30m" or "2s"."""
     text = format_duration(seconds)
     if text.endswith("m0s"):

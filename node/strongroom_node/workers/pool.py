@@ -134,5 +134,5 @@ class WorkerPool:
     def _publish_sole_writer_era(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
-        is_sole_writer = core.cluster.is_alone and not core.components.barrier.is_sealed
+        is_sole_writer = core.cluster.is_single_node and not core.components.barrier.is_sealed
         self._shared_memory.standalone_era = core.store.log.era if is_sole_writer else -1

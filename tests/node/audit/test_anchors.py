@@ -23,7 +23,7 @@ async def node():
 
 async def test_one_anchor_per_day_is_retained(node, monkeypatch):
     monkeypatch.setattr(anchors, "DAYS_MAX", 3)
-    store = node.core.auditing.anchors
+    store = node.core.audit_manager.anchors
     for number in range(1, 11):
         await store.store_links("n", [build_link(number)])
         await store.store_links("n", [build_link(number)])
@@ -33,7 +33,7 @@ async def test_one_anchor_per_day_is_retained(node, monkeypatch):
 
 
 async def test_node_that_lost_records_cannot_roll_back_its_anchor(node, capsys):
-    store = node.core.auditing.anchors
+    store = node.core.audit_manager.anchors
     await store.store_links("n", [build_link(9)])
     for link in (build_link(8), build_link(9, "1")):
         await store.store_links("n", [link])
@@ -54,12 +54,12 @@ async def test_node_that_lost_records_cannot_roll_back_its_anchor(node, capsys):
 )
 async def test_invalid_link_report_is_rejected(node, payload):
     with pytest.raises(BadRequest):
-        await node.core.auditing.anchors.handle_peer_links("n", payload)
-    assert not node.core.auditing.anchors.list_chains()
-    assert not node.core.auditing.anchors.list_anchors("../devices")
+        await node.core.audit_manager.anchors.handle_peer_links("n", payload)
+    assert not node.core.audit_manager.anchors.list_chains()
+    assert not node.core.audit_manager.anchors.list_anchors("../devices")
 
 
 async def test_report_with_one_invalid_link_stores_none(node):
     with pytest.raises(BadRequest):
-        await node.core.auditing.anchors.store_links("n", [build_link(1), build_link(1, chain=CHAIN + "/x")])
-    assert not node.core.auditing.anchors.list_chains()
+        await node.core.audit_manager.anchors.store_links("n", [build_link(1), build_link(1, chain=CHAIN + "/x")])
+    assert not node.core.audit_manager.anchors.list_chains()

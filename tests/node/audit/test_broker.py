@@ -53,7 +53,7 @@ async def test_every_request_is_recorded_before_and_after(audited):
 
 async def test_response_entry_reflects_the_current_data(audited):
     node, writer = audited
-    builder = next(iter(node.core.components.audit._makers.values()))
+    builder = next(iter(node.core.components.audit._builders.values()))
     changes = (
         ("update", "secret/data/x", {"data": {"a": "1", "at": "2026-01-02T03:04:05Z"}}),
         ("update", "secret/data/x", {"data": {"a": "2"}}),

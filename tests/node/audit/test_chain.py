@@ -39,17 +39,17 @@ def test_intact_log_has_no_faults():
     assert report.records == 12
     assert report.runs[ID].first == 1
     assert report.runs[ID].last == ChainLink(12, LINKS[12])
-    assert report.runs[ID].proved == 12
+    assert report.runs[ID].last_anchored == 12
 
 
 def test_missing_records_are_reported_by_number():
-    assert find_faults([*LOG[:2], *LOG[3:]])[0].what == "record 3 is missing"
-    assert find_faults([*LOG[:2], *LOG[4:]])[0].what == "records 3 to 4 are missing"
+    assert find_faults([*LOG[:2], *LOG[3:]])[0].description == "record 3 is missing"
+    assert find_faults([*LOG[:2], *LOG[4:]])[0].description == "records 3 to 4 are missing"
 
 
 def test_a_log_may_begin_anywhere_and_an_archive_may_end_early():
     assert not find_faults(LOG[6:])
-    assert "missing at the end" in find_faults(LOG[:6])[0].what
+    assert "missing at the end" in find_faults(LOG[:6])[0].description
     assert not find_faults(LOG[:6], is_archive=True)
 
 
@@ -81,19 +81,19 @@ def test_swapped_and_replayed_records_are_detected(first, second):
 def test_rewritten_tail_is_detected_by_the_anchors(at):
     last = ChainLink(at, LINKS[at]) if at else ChainLink()
     forged, _ = build_log(12 - at, last, "forged")
-    assert any("than the cluster knows" in fault.what for fault in find_faults([*LOG[:at], *forged]))
+    assert any("than the cluster knows" in fault.description for fault in find_faults([*LOG[:at], *forged]))
 
 
 def test_log_without_anchors_or_records_is_a_fault():
-    assert "no anchor for chain" in find_faults(LOG, {})[0].what
-    assert "no record" in find_faults([])[0].what
+    assert "no anchor for chain" in find_faults(LOG, {})[0].description
+    assert "no record" in find_faults([])[0].description
 
 
 @pytest.mark.parametrize(
     "line", [b"", b"\n", b"{}\n", b"\xff" * 300 + b"\n", LOG[0][:-1], LOG[0].replace(PREFIX, b"q: ")]
 )
 def test_line_that_is_not_a_record_is_a_fault(line):
-    assert any("no audit record" in fault.what for fault in find_faults([line, *LOG]))
+    assert any("no audit record" in fault.description for fault in find_faults([line, *LOG]))
 
 
 def test_verification_stops_at_the_fault_limit():
@@ -101,19 +101,19 @@ def test_verification_stops_at_the_fault_limit():
 
 
 def test_log_that_lacks_only_the_last_anchored_record_is_truncated():
-    assert "record 12 of chain" in find_faults(LOG[:11])[0].what
+    assert "record 12 of chain" in find_faults(LOG[:11])[0].description
 
 
 def test_replaced_record_between_anchors_is_detected_by_its_successor():
     forged, _ = build_log(1, ChainLink(6, LINKS[6]), "forged")
     faults = find_faults([*LOG[:6], *forged, *LOG[7:]])
-    assert [fault.what for fault in faults] == ["record 8 does not follow the one before"]
+    assert [fault.description for fault in faults] == ["record 8 does not follow the one before"]
 
 
 def test_first_record_of_a_chain_must_follow_the_initial_hash():
     lines, links = build_log(2, ChainLink(0, "1" * 64))
-    assert [fault.what for fault in find_faults(lines, links)] == ["record 1 does not follow the one before"]
+    assert [fault.description for fault in find_faults(lines, links)] == ["record 1 does not follow the one before"]
 
 
 def test_records_after_the_last_anchor_are_not_reported_as_proved():
-    assert chain.verify_lines(LOG, lambda _: {4: LINKS[4]}, PREFIX).runs[ID].proved == 4
+    assert chain.verify_lines(LOG, lambda _: {4: LINKS[4]}, PREFIX).runs[ID].last_anchored == 4

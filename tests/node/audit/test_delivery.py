@@ -62,7 +62,7 @@ async def deliver_all(spool, sink, later_numbers=(), create_sink=None):
         await device_delivery.wait_until_delivered()
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    device_delivery.close(is_gone=False)
+    device_delivery.close(is_disabled=False)
     device_delivery._executor.shutdown(wait=True)
     return device_delivery
 
@@ -113,9 +113,9 @@ async def test_device_is_lagging_until_it_catches_up(spool, monkeypatch):
     await device_delivery.wait_until_delivered()
     assert not device_delivery.is_lagging
     task.cancel()
-    device_delivery.close(is_gone=True)
+    device_delivery.close(is_disabled=True)
     device_delivery._executor.shutdown(wait=True)
-    assert not list(spool.folder.glob("*.fed"))
+    assert not list(spool.directory.glob("*.fed"))
 
 
 @pytest.mark.integration
@@ -139,7 +139,7 @@ async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
         await asyncio.sleep(0)
     await device_delivery.wait_until_delivered()
     task.cancel()
-    device_delivery.close(is_gone=False)
+    device_delivery.close(is_disabled=False)
     device_delivery._executor.shutdown(wait=True)
     assert max(lags) < delivery.LAGGING_SECONDS
 

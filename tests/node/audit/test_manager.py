@@ -22,7 +22,7 @@ async def node(tmp_path, monkeypatch):
     monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
     monkeypatch.setattr(delivery, "RETRY_BACKOFF", Backoff(0.01, 0.01))
     async with running_node() as node:
-        node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
+        node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
         yield node
 
 
@@ -32,9 +32,9 @@ async def enable_device(node, kind="file", name="log", **options):
 
 async def wait_until_delivered(node):
     """Wait until every device has received every record."""
-    while len(node.core.auditing.deliveries) < len(node.core.auditing.table.all()):
+    while len(node.core.audit_manager.deliveries) < len(node.core.audit_manager.table.all()):
         await asyncio.sleep(0)
-    for device_delivery in node.core.auditing.deliveries:
+    for device_delivery in node.core.audit_manager.deliveries:
         await device_delivery.wait_until_delivered()
 
 
@@ -60,7 +60,7 @@ async def test_unreachable_receiver_blocks_no_request_and_catches_up_later(node)
     await enable_device(node, "socket", address=address, skip_test="true")
     for number in range(5):
         await node.request("update", f"secret/data/{number}", data={"a": "b"})
-    assert len(node.core.auditing.deliveries) == 1
+    assert len(node.core.audit_manager.deliveries) == 1
     received = bytearray()
 
     async def receive(reader, writer):
@@ -80,11 +80,11 @@ async def test_unreachable_receiver_blocks_no_request_and_catches_up_later(node)
 
 async def test_unreachable_device_can_be_disabled_while_the_spool_is_full(node):
     await enable_device(node, "socket", address=f"127.0.0.1:{free_port()}", skip_test="true")
-    node.core.auditing.spool._bytes_max = 1
+    node.core.audit_manager.spool._bytes_max = 1
     await node.request("read", "sys/mounts")
     error = await node.expect_error("update", "secret/data/x", data={"a": "b"})
     assert "was not executed" in error.messages[0]
-    assert node.core.auditing.writer.is_failing
+    assert node.core.audit_manager.writer.is_failing
     assert "log/" in (await node.request("read", "sys/audit")).data
     await node.expect_error("delete", "sys/audit/log", "hvs.guessed")
     await node.request("delete", "sys/audit/log")
@@ -93,7 +93,7 @@ async def test_unreachable_device_can_be_disabled_while_the_spool_is_full(node):
 
 async def test_failing_spool_rejects_requests_until_it_recovers(node, monkeypatch):
     await enable_device(node, file_path="discard")
-    spool = node.core.auditing.spool
+    spool = node.core.audit_manager.spool
 
     def fail(_):
         raise OSError("the disk is gone")
@@ -102,9 +102,9 @@ async def test_failing_spool_rejects_requests_until_it_recovers(node, monkeypatc
         patched.setattr(spool, "write", fail)
         assert isinstance(await node.expect_error("update", "secret/data/x", data={"a": "b"}), errors.Internal)
         assert isinstance(await node.expect_error("read", "sys/mounts"), errors.Internal)
-        assert node.core.auditing.writer.is_failing
+        assert node.core.audit_manager.writer.is_failing
     assert isinstance(await node.expect_error("read", "secret/data/x"), errors.NotFound)
-    assert not node.core.auditing.writer.is_failing
+    assert not node.core.audit_manager.writer.is_failing
 
 
 async def test_reload_reopens_a_rotated_file(node, tmp_path):
@@ -112,7 +112,7 @@ async def test_reload_reopens_a_rotated_file(node, tmp_path):
     await enable_device(node, file_path=f"{log}")
     await wait_until_delivered(node)
     log.rename(tmp_path / "a.log.1")
-    node.core.auditing.reload(node.core.auditing.rules)
+    node.core.audit_manager.reload(node.core.audit_manager.rules)
     await node.request("read", "sys/mounts")
     await wait_until_delivered(node)
     both = (tmp_path / "a.log.1").read_bytes() + log.read_bytes()
@@ -123,11 +123,11 @@ async def test_server_config_restricts_prefixes_and_new_devices(node, tmp_path):
     options = {"file_path": f"{tmp_path}/a.log"}
     with pytest.raises(errors.BadRequest, match="allow_audit_log_prefixing"):
         await enable_device(node, prefix="@cee: ", **options)
-    node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_prefix=True))
+    node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_prefix=True))
     await enable_device(node, prefix="@cee: ", **options)
     await wait_until_delivered(node)
     assert Path(options["file_path"]).read_text().startswith('@cee: {"time":')
-    node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_devices=False))
+    node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_devices=False))
     with pytest.raises(errors.BadRequest, match="does not allow"):
         await enable_device(node, name="other", **options)
 
@@ -136,7 +136,7 @@ async def test_node_reports_its_chain_head_as_an_anchor(node, monkeypatch):
     monkeypatch.setattr(manager, "MAINTENANCE_INTERVAL_SECONDS", 0.001)
     monkeypatch.setattr(manager, "ANCHOR_INTERVAL_SECONDS", 0)
     await enable_device(node, file_path="discard")
-    while not (chains := node.core.auditing.anchors.list_chains()):
+    while not (chains := node.core.audit_manager.anchors.list_chains()):
         await asyncio.sleep(0)
     [(chain, anchor)] = chains.items()
     assert (anchor.device, anchor.number) == ("log/", 2)
@@ -157,7 +157,7 @@ async def test_slow_receiver_gets_no_duplicates(node, tmp_path):
             await node.request("read", "sys/mounts")
         errors = {""}
         while "receiver is not reading" not in max(errors, key=len):
-            errors |= {device_delivery.refusal for device_delivery in node.core.auditing.deliveries}
+            errors |= {device_delivery.last_error for device_delivery in node.core.audit_manager.deliveries}
             await asyncio.sleep(0)
         received, _ = listener.accept()
         with received:

@@ -108,7 +108,7 @@ def test_corruption_affects_only_its_record_and_is_detected(directory):
     reopened.append([(A, encode_record(3))])
     lines, _ = reopened.read(A, SpoolPosition())
     report = chain.verify_lines([line + b"\n" for line in lines], lambda _: {4: reopened.heads[A].link.hash})
-    assert [fault.what for fault in report.faults] == ["record 2 was changed"]
+    assert [fault.description for fault in report.faults] == ["record 2 was changed"]
 
 
 @pytest.mark.parametrize("lost", ["write", "sync"])
@@ -158,7 +158,7 @@ def test_spool_is_full_while_records_are_undelivered_or_the_disk_is_low(director
     assert writer.is_full
     writer.delete_before(writer.end)
     assert not writer.is_full
-    monkeypatch.setattr(spool, "_PILED_BYTES", 10)
+    monkeypatch.setattr(spool, "_BACKLOG_BYTES", 10)
     monkeypatch.setattr(spool, "free_bytes", lambda _: spool.FREE_BYTES_MIN - 1)
     writer.update_is_full()
     assert writer.is_full

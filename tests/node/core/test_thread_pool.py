@@ -62,12 +62,12 @@ async def test_engines_generate_rsa_keys_in_the_long_work_pool(node, monkeypatch
     run = ThreadPool.run
     monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: pools.append(pool) or run(pool, *work))
     await node.request("update", path, **fields)
-    assert pools == [node.core.components.long_work.pool]
+    assert pools == [node.core.components.long_work_pool.pool]
 
 
 async def test_pool_threads_have_a_lower_priority_than_the_event_loop(node):
     before = os.nice(0)
-    assert await node.core.components.login_work.run(os.nice, 0) == min(19, before + NICENESS)
+    assert await node.core.components.login_pool.run(os.nice, 0) == min(19, before + NICENESS)
     assert os.nice(0) == before
     assert len(os.sched_getaffinity(0)) == LOGIN_THREADS
     assert ENGINE_THREADS > 1

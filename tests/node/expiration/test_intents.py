@@ -168,7 +168,7 @@ async def test_intent_cannot_be_renewed(harness, owner):
 async def test_check_fails_once_the_revocation_has_claimed_the_intent(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
-    await harness.leases.removal.claim_intents([harness.leases.get_stored(intent.lease_id)])
+    await harness.leases.revoker.claim_intents([harness.leases.get_stored(intent.lease_id)])
     with pytest.raises(Unavailable):
         await intent.check()
 
@@ -176,7 +176,7 @@ async def test_check_fails_once_the_revocation_has_claimed_the_intent(harness, o
 async def test_drop_keeps_an_intent_that_the_revocation_has_claimed(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
-    await harness.leases.removal.claim_intents([harness.leases.get_stored(intent.lease_id)])
+    await harness.leases.revoker.claim_intents([harness.leases.get_stored(intent.lease_id)])
     await intent.drop()
     assert is_stored(harness, intent.lease_id)
 
@@ -186,7 +186,7 @@ async def test_intent_that_settled_after_the_sweep_read_it_is_not_claimed(harnes
     await intent.begin()
     due_intent = harness.leases.get_stored(intent.lease_id)
     await intent.settle({})
-    assert await harness.leases.removal.claim_intents([due_intent]) == []
+    assert await harness.leases.revoker.claim_intents([due_intent]) == []
 
 
 async def test_shorten_never_extends_a_lease(harness, owner):

@@ -392,7 +392,7 @@ async def test_lease_that_was_renewed_after_the_sweep_read_it_is_not_revoked(har
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     due_lease = harness.leases.get_stored(lease_id)
     await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
-    await harness.leases.removal.revoke_batch([due_lease], unchanged_only=True)
+    await harness.leases.revoker.revoke_batch([due_lease], unchanged_only=True)
     assert harness.revoked == []
 
 
@@ -400,7 +400,7 @@ async def test_batch_revocation_deletes_only_the_leases_whose_secret_was_revoked
     _, entry = await harness.token()
     lease_ids = [(await harness.lease(entry)).secret.lease_id for _ in range(3)]
     harness.failing[lease_ids[1]] = RuntimeError("rejected")
-    await harness.leases.removal.revoke_batch([harness.leases.get_stored(lease_id) for lease_id in lease_ids])
+    await harness.leases.revoker.revoke_batch([harness.leases.get_stored(lease_id) for lease_id in lease_ids])
     assert [lease_id for lease_id in lease_ids if harness.leases.get(lease_id)] == [lease_ids[1]]
 
 
@@ -413,5 +413,5 @@ async def test_failed_joint_revocation_deletes_no_lease(harness, error):
     lease_ids = [(await harness.lease(entry)).secret.lease_id for _ in range(2)]
     harness.revoke_together = fail
     harness.failing["db/"] = error
-    await harness.leases.removal.revoke_batch([harness.leases.get_stored(lease_id) for lease_id in lease_ids])
+    await harness.leases.revoker.revoke_batch([harness.leases.get_stored(lease_id) for lease_id in lease_ids])
     assert all(harness.leases.get(lease_id) for lease_id in lease_ids)

@@ -123,7 +123,7 @@ async def test_leases_of_a_fast_system_are_not_held(harness, owner, monkeypatch)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     held = []
-    monkeypatch.setattr(harness.leases.removal, "mark_held", held.append)
+    monkeypatch.setattr(harness.leases.revoker, "mark_held", held.append)
     harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)

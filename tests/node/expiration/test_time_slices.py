@@ -29,7 +29,7 @@ async def test_commit_pipeline_waits_only_after_a_write(harness, monkeypatch):
 
     monkeypatch.setattr(asyncio, "sleep", record_sleep)
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: 100.0)
-    commits = CommitPipeline(harness.index.turns)
+    commits = CommitPipeline(harness.index.pacer)
     for number in range(3):
         await commits.wait_for_slot()
         with harness.index.view.transaction() as tx:

@@ -58,12 +58,12 @@ async def run_watch(node, token, paths):
 
 
 async def test_tenant_and_its_children_leave_threads_and_queue_to_others(node, release):
-    shares = [get_parts(node, path).long_work for path in ("a", "a/c")]
+    shares = [get_parts(node, path).long_work_pool for path in ("a", "a/c")]
     calls = [asyncio.ensure_future(shares[number % 2].run(release.wait)) for number in range(TENANT_QUEUED_MAX)]
     await asyncio.sleep(0)
     with pytest.raises(Unavailable):
         await asyncio.wait_for(shares[1].run(int), 20)
-    assert await asyncio.wait_for(get_parts(node, "b").long_work.run(int), 20) == 0
+    assert await asyncio.wait_for(get_parts(node, "b").long_work_pool.run(int), 20) == 0
     release.set()
     assert all(await asyncio.gather(*calls))
 

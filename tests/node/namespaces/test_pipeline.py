@@ -47,7 +47,7 @@ async def test_oidc_issuer_url_includes_the_namespace(node):
 async def test_irrevocable_leases_of_descendants_are_counted_on_request(node):
     lease_id = (await node.request("read", "a/c/accounts/creds")).secret.lease_id
     for _ in range(6):
-        await node.core.namespaces.open(node.ids["a/c"]).components.leases.removal.record_failures(
+        await node.core.namespaces.open(node.ids["a/c"]).components.leases.revoker.record_failures(
             {lease_id: "rejected"}
         )
     for prefix, includes, count in (("", False, 0), ("", True, 1), ("b/", True, 0), ("a/c/", False, 1)):

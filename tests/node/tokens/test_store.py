@@ -140,7 +140,7 @@ async def test_the_first_root_token_has_no_lease_and_cannot_be_renewed(harness):
     assert (entry.lease_id, entry.expire_time, entry.due) == ("", 0.0, 0.0)
     with pytest.raises(BadRequest, match="invalid lease ID"):
         await harness.tokens.renew(entry, lambda _: GrantedTTL(1, 1))
-    leased = harness.tokens.lookup(await harness.tokens.create_root(token_id="root", leased=True))
+    leased = harness.tokens.lookup(await harness.tokens.create_root(token_id="root", has_lease=True))
     with pytest.raises(BadRequest, match="lease is not renewable"):
         await harness.tokens.renew(leased, lambda _: GrantedTTL(1, 1))
 

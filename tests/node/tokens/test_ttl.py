@@ -6,7 +6,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_remaining, compute_ttl, min_positive, short
+from strongroom_node.tokens.ttl import (
+    RequestedTTL,
+    TTLLimits,
+    compute_remaining,
+    compute_ttl,
+    format_short_duration,
+    min_positive,
+)
 
 HOUR = 3600
 LIMITS = TTLLimits(768 * HOUR, 768 * HOUR)
@@ -126,7 +133,7 @@ def compute_reference_ttl(increment, ttl, period, max_ttl, explicit, default, ma
     ],
 )
 def test_durations_are_formatted_without_zero_units(seconds, text):
-    assert short(seconds) == text
+    assert format_short_duration(seconds) == text
 
 
 def test_min_positive_ignores_zeros():

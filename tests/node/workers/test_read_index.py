@@ -50,12 +50,12 @@ async def test_failed_send_rejects_its_waiters_and_later_reads_succeed() -> None
 
 
 @pytest.mark.parametrize(
-    ("is_alone", "is_sealed", "standalone_era"), [(True, False, 4), (False, False, -1), (True, True, -1)]
+    ("is_single_node", "is_sealed", "standalone_era"), [(True, False, 4), (False, False, -1), (True, True, -1)]
 )
-def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(is_alone, is_sealed, standalone_era) -> None:
+def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(is_single_node, is_sealed, standalone_era) -> None:
     listeners = []
     core = SimpleNamespace(
-        cluster=SimpleNamespace(is_alone=is_alone, add_change_listener=listeners.append),
+        cluster=SimpleNamespace(is_single_node=is_single_node, add_change_listener=listeners.append),
         components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=is_sealed)),
         store=SimpleNamespace(log=SimpleNamespace(era=4)),
     )

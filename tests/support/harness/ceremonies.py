@@ -31,7 +31,7 @@ class CeremonyHarness:
         self.seal_manager = SealManager(
             self.store.barrier,
             self.seal,
-            make_root_token=self._make_root_token,
+            create_root_token=self._make_root_token,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
             discard_root_token=self._discard,

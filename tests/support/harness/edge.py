@@ -40,11 +40,11 @@ class FakeCore:
     cluster = StandaloneBackend(None)
     active_since = 0.0
     replication = SimpleNamespace(store=SimpleNamespace(state=SiteState()))
-    auditing = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
+    audit_manager = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
 
     def __init__(self, answer=None):
         self.components = self.dispatcher = self.metrics = self
-        self.login_work = self.watchers = SimpleNamespace(
+        self.login_pool = self.watchers = SimpleNamespace(
             drop_queued_work=lambda _task: None, unregister=lambda _task: None
         )
         self.requests = []

@@ -33,8 +33,8 @@ _TAIL_BYTES: Final = 1 << 20
 _HEAD_BYTES: Final = 1 << 20
 """How much of an existing file is read to recognize its first record."""
 
-_SORTED_BEGINNINGS: Final = (b'{"auth":{', b'{"error":"', b'{"forwarded', b'{"request":{')
-_SORTED_ENDINGS: Final = (b',"type":"request"}', b',"type":"response"}')
+_SORTED_RECORD_PREFIXES: Final = (b'{"auth":{', b'{"error":"', b'{"forwarded', b'{"request":{')
+_SORTED_RECORD_SUFFIXES: Final = (b',"type":"request"}', b',"type":"response"}')
 """Vault sorts the keys of a record, so `time` is not the first and `type` is the last."""
 
 _BLOCK_BYTES: Final = 1 << 16
@@ -71,7 +71,7 @@ class AllowedDirectories:
         )
 
 
-def create_sink(options: Mapping[str, str], folders: AllowedDirectories) -> Sink:
+def create_sink(options: Mapping[str, str], directories: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     path = options.get("file_path") or options.get("path", "")
     prefix, mode = parse_prefix(options), _parse_mode(options)
@@ -83,7 +83,7 @@ def create_sink(options: Mapping[str, str], folders: AllowedDirectories) -> Sink
         case "stdout" | "/dev/stdout":  # opens no file, so the directory restriction still holds
             return StdoutSink(prefix)
         case _:
-            return FileSink(*folders.split_path(path), mode, prefix)
+            return FileSink(*directories.split_path(path), mode, prefix)
 
 
 def _parse_mode(options: Mapping[str, str]) -> int | None:
@@ -106,7 +106,7 @@ class FileSink:
     def __init__(self, directory: Path, parts: tuple[str, ...], mode: int | None, prefix: bytes) -> None:
         self._directory, self._parts, self._mode, self._prefix = directory, parts, mode, prefix
         self._file = -1
-        self._newest: dict[str, int] = {}
+        self._last_numbers: dict[str, int] = {}
         """The number of the latest record in the file, by chain."""
 
     def open(self) -> None:
@@ -124,7 +124,7 @@ class FileSink:
             self._require_audit_log(file)
             if self._mode is not None:
                 os.fchmod(file, self._mode)
-            self._newest = self._read_last_record_numbers(file)
+            self._last_numbers = self._read_last_record_numbers(file)
         except BaseException:
             os.close(file)
             raise
@@ -137,13 +137,13 @@ class FileSink:
         self.open()
         _lock_file(self._file)
         try:
-            if fresh := self._skip_written_lines(lines):
-                self._append_lines(fresh)
+            if new_lines := self._skip_written_lines(lines):
+                self._append_lines(new_lines)
         finally:
             fcntl.flock(self._file, fcntl.LOCK_UN)
         record = chain.parse_chain_fields(lines[-1])
         if record is not None:
-            self._newest[record.chain] = record.link.number
+            self._last_numbers[record.chain] = record.link.number
 
     def close(self) -> None:
         """See Sink."""
@@ -154,16 +154,16 @@ class FileSink:
     def _has_moved(self) -> bool:
         """Return whether the file was renamed or deleted, so that further records would go unnoticed."""
         try:
-            named = self._directory.joinpath(*self._parts).lstat()
+            path_stat = self._directory.joinpath(*self._parts).lstat()
         except FileNotFoundError:
             return True
-        return not os.path.samestat(named, os.fstat(self._file))
+        return not os.path.samestat(path_stat, os.fstat(self._file))
 
     def _require_audit_log(self, file: int) -> None:
         """Raise SinkFailed unless the file is safely owned and is either empty or starts like an audit log."""
         stat_result = os.fstat(file)
-        is_ours = stat_result.st_uid in {os.geteuid(), 0} and stat_result.st_nlink == 1
-        if not stat.S_ISREG(stat_result.st_mode) or stat_result.st_mode & _EXECUTABLE or not is_ours:
+        is_safely_owned = stat_result.st_uid in {os.geteuid(), 0} and stat_result.st_nlink == 1
+        if not stat.S_ISREG(stat_result.st_mode) or stat_result.st_mode & _EXECUTABLE or not is_safely_owned:
             raise SinkFailed(
                 "file_path must be a regular, non-executable file that this user owns, with no other hard links"
             )
@@ -173,14 +173,14 @@ class FileSink:
     def _read_last_record_numbers(self, file: int) -> dict[str, int]:
         size = os.fstat(file).st_size
         start = max(size - _TAIL_BYTES, 0)
-        places = (chain.parse_chain_fields(line) for line in os.pread(file, size - start, start).split(b"\n"))
-        return {record.chain: record.link.number for record in places if record is not None}
+        records = (chain.parse_chain_fields(line) for line in os.pread(file, size - start, start).split(b"\n"))
+        return {record.chain: record.link.number for record in records if record is not None}
 
     def _skip_written_lines(self, lines: list[bytes]) -> list[bytes]:
         """Return the lines that the file does not have yet. They are ordered, so the first line usually decides."""
         for number, line in enumerate(lines):
             record = chain.parse_chain_fields(line)
-            if record is None or record.link.number > self._newest.get(record.chain, 0):
+            if record is None or record.link.number > self._last_numbers.get(record.chain, 0):
                 return lines[number:]
         return []
 
@@ -201,9 +201,9 @@ class StdoutSink:
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
-        self._taken = 0
-        """Lines completed by the last, failed `write`. `_rest` is the unwritten part of the next line."""
-        self._rest = b""
+        self._written_count = 0
+        """Lines completed by the last, failed `write`. `_unwritten` is the unwritten part of the next line."""
+        self._unwritten = b""
 
     def open(self) -> None:
         """Do nothing: standard output is always open."""
@@ -212,15 +212,15 @@ class StdoutSink:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
         poll = select.poll()
         poll.register(_STDOUT, select.POLLOUT)
-        for line in lines[self._taken :]:
-            self._rest = self._rest or self._prefix + line + b"\n"
-            while self._rest:
+        for line in lines[self._written_count :]:
+            self._unwritten = self._unwritten or self._prefix + line + b"\n"
+            while self._unwritten:
                 if not poll.poll(STDOUT_TIMEOUT_SECONDS * 1000):
                     raise SinkFailed("standard output is not being read")
                 # A writable pipe accepts PIPE_BUF bytes atomically, so other writers cannot interleave within a chunk.
-                self._rest = self._rest[os.write(_STDOUT, self._rest[: select.PIPE_BUF]) :]
-            self._taken += 1
-        self._taken = 0
+                self._unwritten = self._unwritten[os.write(_STDOUT, self._unwritten[: select.PIPE_BUF]) :]
+            self._written_count += 1
+        self._written_count = 0
 
     def close(self) -> None:
         """Leave standard output open."""
@@ -244,8 +244,10 @@ def _starts_with_record(head: bytes, prefix: bytes) -> bool:
     if not head.startswith(prefix):
         return False
     line = head[len(prefix) :].partition(b"\n")[0]
-    is_cut_off = len(prefix) + len(line) == _HEAD_BYTES
-    is_sorted_record = line.startswith(_SORTED_BEGINNINGS) and (is_cut_off or line.endswith(_SORTED_ENDINGS))
+    is_truncated = len(prefix) + len(line) == _HEAD_BYTES
+    is_sorted_record = line.startswith(_SORTED_RECORD_PREFIXES) and (
+        is_truncated or line.endswith(_SORTED_RECORD_SUFFIXES)
+    )
     return is_sorted_record or line.startswith(b'{"time":"')
 
 
@@ -266,9 +268,9 @@ def _truncate_partial_line(file: int) -> int:
     size = end = os.fstat(file).st_size
     while end:
         start = max(end - _BLOCK_BYTES, 0)
-        at = os.pread(file, end - start, start).rfind(b"\n")
-        if at >= 0:
-            end = start + at + 1
+        newline_index = os.pread(file, end - start, start).rfind(b"\n")
+        if newline_index >= 0:
+            end = start + newline_index + 1
             break
         end = start
     if end < size:

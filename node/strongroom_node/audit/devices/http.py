@@ -21,15 +21,15 @@ _TYPE: Final = "application/x-ndjson"
 _EMPTY: Final = frozenset({400, 411, 422})
 
 
-def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sink:
+def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     uri = options.get("uri", "")
     try:
         parts = urlsplit(uri)
-        is_good = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.username is None
+        is_valid = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.username is None
     except ValueError:
-        is_good = False
-    if not is_good:
+        is_valid = False
+    if not is_valid:
         raise BadRequest("uri is required: http or https, and no password in it")
     try:
         create_tls_context(options.get("ca_cert", ""))
@@ -58,7 +58,7 @@ class HTTPSink:
         self._headers = {"Content-Type": _TYPE, **headers}
         self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
-        self._taken = 0
+        self._accepted_count = 0
         """Lines that the collector accepted during the last, failed `write`."""
 
     def open(self) -> None:
@@ -69,9 +69,9 @@ class HTTPSink:
 
     def write(self, lines: list[bytes]) -> None:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
-        while self._taken < len(lines):
+        while self._accepted_count < len(lines):
             body, count = b"", 0
-            for line in lines[self._taken :]:
+            for line in lines[self._accepted_count :]:
                 if count and len(body) + len(line) > BODY_BYTES_MAX:
                     break
                 body += self._prefix + line + b"\n"
@@ -79,18 +79,18 @@ class HTTPSink:
             status = self._post_body(body)
             if status // 100 != 2:
                 raise SinkFailed(f"the collector responded with status {status}")
-            self._taken += count
-        self._taken = 0
+            self._accepted_count += count
+        self._accepted_count = 0
 
     def close(self) -> None:
         """Reset the retry state. There is no connection to close."""
-        self._taken = 0
+        self._accepted_count = 0
 
     def _post_body(self, body: bytes) -> int:
         try:
-            sending = send_request(
+            request = send_request(
                 "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=RESPONSE_TIMEOUT_SECONDS
             )
-            return asyncio.run_coroutine_threadsafe(sending, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
+            return asyncio.run_coroutine_threadsafe(request, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
         except (WebFailed, TimeoutError) as error:
             raise SinkFailed(str(error) or "no answer") from error

@@ -18,8 +18,8 @@ BUILTIN: Final[dict[str, SinkFactory]] = {
 }
 
 
-def create_sink(kind: str, options: Mapping[str, str], folders: AllowedDirectories) -> Sink:
+def create_sink(kind: str, options: Mapping[str, str], directories: AllowedDirectories) -> Sink:
     """Create the sink for a device. Raises BadRequest for invalid options or an unknown type."""
     if kind not in BUILTIN:
         raise BadRequest(f'unknown backend type: "{kind[:64]}"')
-    return BUILTIN[kind](options, folders)
+    return BUILTIN[kind](options, directories)

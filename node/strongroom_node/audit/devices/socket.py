@@ -29,7 +29,7 @@ _POLL_SECONDS: Final = 0.002
 Address = tuple[str, int] | str
 
 
-def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sink:
+def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     kind = options.get("socket_type") or "tcp"
     if kind not in {"tcp", "udp", "unix"}:
@@ -58,11 +58,11 @@ class _SocketSink(ABC):
 
     kind: ClassVar[socket.SocketKind]
 
-    def __init__(self, address: Address, timeout: float, framed: Callable[[bytes], bytes]) -> None:
-        """Set up the sink. `framed` converts a line into the bytes to send."""
-        self.framed = framed
+    def __init__(self, address: Address, timeout: float, frame_line: Callable[[bytes], bytes]) -> None:
+        """Set up the sink. `frame_line` converts a line into the bytes to send."""
+        self.frame_line = frame_line
         self.timeout = timeout
-        self.taken = 0
+        self.sent_count = 0
         """How many lines of the last, failed `write` were sent."""
         self._address = address
         self._socket: socket.socket | None = None
@@ -82,15 +82,15 @@ class _SocketSink(ABC):
         except OSError as error:
             self.close()
             raise SinkFailed(f"{format_address(self._address)}: {error}") from error
-        self.taken = 0
+        self.sent_count = 0
 
     @abstractmethod
     def send(self, connected: socket.socket, lines: list[bytes]) -> None:
-        """Send the remaining lines and update `taken`. Raises TimeoutError to resume later, OSError to reconnect."""
+        """Send the unsent lines, and count them. Raises TimeoutError to resume later, OSError to reconnect."""
 
     def close(self) -> None:
         """See Sink."""
-        self.taken = 0
+        self.sent_count = 0
         if self._socket is not None:
             self._socket.close()
             self._socket = None
@@ -119,16 +119,16 @@ class StreamSink(_SocketSink):
 
     kind = socket.SOCK_STREAM
 
-    def __init__(self, address: Address, timeout: float, framed: Callable[[bytes], bytes]) -> None:
-        super().__init__(address, timeout, framed)
-        self._rest = b""
+    def __init__(self, address: Address, timeout: float, frame_line: Callable[[bytes], bytes]) -> None:
+        super().__init__(address, timeout, frame_line)
+        self._unsent = b""
 
     def send(self, connected: socket.socket, lines: list[bytes]) -> None:
         """Send the lines and wait for the send buffer to drain, because its content is lost with the connection."""
-        self._rest += b"".join([self.framed(line) + b"\n" for line in lines[self.taken :]])
-        self.taken = len(lines)
-        while self._rest:
-            self._rest = self._rest[connected.send(self._rest) :]
+        self._unsent += b"".join([self.frame_line(line) + b"\n" for line in lines[self.sent_count :]])
+        self.sent_count = len(lines)
+        while self._unsent:
+            self._unsent = self._unsent[connected.send(self._unsent) :]
         deadline = time.monotonic() + self.timeout
         while struct.unpack("i", fcntl.ioctl(connected, termios.TIOCOUTQ, bytes(4)))[0]:
             if time.monotonic() > deadline:
@@ -137,7 +137,7 @@ class StreamSink(_SocketSink):
 
     def close(self) -> None:
         """See Sink."""
-        self._rest = b""
+        self._unsent = b""
         super().close()
 
 
@@ -148,9 +148,9 @@ class DatagramSink(_SocketSink):
 
     def send(self, connected: socket.socket, lines: list[bytes]) -> None:
         """Send one datagram per line."""
-        for line in lines[self.taken :]:
-            connected.send(self.framed(line)[:DATAGRAM_BYTES_MAX])
-            self.taken += 1
+        for line in lines[self.sent_count :]:
+            connected.send(self.frame_line(line)[:DATAGRAM_BYTES_MAX])
+            self.sent_count += 1
 
 
 def _open_socket(address: Address, kind: socket.SocketKind, timeout: float) -> socket.socket:

@@ -28,7 +28,7 @@ FACILITIES: Final = {
 _INFO: Final = 6
 
 
-def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sink:
+def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     facility, tag = (options.get("facility") or "AUTH").upper(), options.get("tag") or "vault"
     if facility not in FACILITIES:
@@ -47,8 +47,8 @@ def _frame_message(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes
 class SyslogSink:
     """A sink for the local syslog daemon at `DAEMON_SOCKET`, which is usually a datagram socket but may be a stream."""
 
-    def __init__(self, framed: Callable[[bytes], bytes]) -> None:
-        self._framed = framed
+    def __init__(self, frame_line: Callable[[bytes], bytes]) -> None:
+        self._frame_line = frame_line
         self._sink: Sink | None = None
 
     def open(self) -> None:
@@ -72,13 +72,13 @@ class SyslogSink:
 
     def _ensure_open(self) -> Sink:
         if self._sink is None:
-            sink: Sink = DatagramSink(DAEMON_SOCKET, WRITE_TIMEOUT_SECONDS, self._framed)
+            sink: Sink = DatagramSink(DAEMON_SOCKET, WRITE_TIMEOUT_SECONDS, self._frame_line)
             try:
                 sink.open()
             except OSError as error:
                 if not _is_wrong_socket_type(error):
                     raise
-                sink = StreamSink(DAEMON_SOCKET, WRITE_TIMEOUT_SECONDS, self._framed)
+                sink = StreamSink(DAEMON_SOCKET, WRITE_TIMEOUT_SECONDS, self._frame_line)
                 sink.open()
             self._sink = sink
         return self._sink

@@ -71,7 +71,7 @@ def _verify_log(context: Context) -> int:
     with ProgressLine(context.streams.stderr) as progress:
         lines = _Lines(context, progress)
         report = verify_lines(lines, get_links, prefix, is_archive=context.flags.get_bool("archive"))
-    faults = [lines.format_location(fault.line) + fault.what for fault in report.faults]
+    faults = [lines.format_location(fault.line) + fault.description for fault in report.faults]
     rows = [
         {
             "chain": chain,
@@ -79,7 +79,7 @@ def _verify_log(context: Context) -> int:
             "device": links[chain]["device"],
             "first": run.first,
             "last": run.last.number,
-            "known_to": run.proved,
+            "known_to": run.last_anchored,
         }
         for chain, run in report.runs.items()
     ]

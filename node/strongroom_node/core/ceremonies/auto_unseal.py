@@ -59,24 +59,24 @@ class AutoUnsealer:
     ) -> None:
         """Prepare for auto-unseal.
 
-        `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_over` is set.
+        `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_finished` is set.
         """
         self.failure: AutoUnsealFailure | None = None
-        self.is_over = False
+        self.is_finished = False
         self._key_store = key_store
         self._open_barrier = open_barrier
         self._clock = clock
         self._background = LoopSupervisor()
-        self._told_pending: bool | None = None
+        self._has_logged_migration: bool | None = None
 
-    async def start(self, pause: Sleep = asyncio.sleep) -> None:
+    async def start(self, sleep: Sleep = asyncio.sleep) -> None:
         """Try once, then retry in the background if the seal is unreachable. Call it again after initialization.
 
         Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
         stored key or that key does not unseal the store, and any error from preparing the node to serve.
         """
         await self._background.stop()
-        self.is_over = False
+        self.is_finished = False
         try:
             async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
                 is_done = await self._attempt_unseal()
@@ -89,11 +89,11 @@ class AutoUnsealer:
         else:
             if is_done:
                 return
-        self._background.start("opening", lambda: self._retry_unseal(pause))
+        self._background.start("opening", lambda: self._retry_unseal(sleep))
 
     def mark_unsealed(self) -> None:
         """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
-        self.is_over = True
+        self.is_finished = True
         self.failure = None
 
     async def stop(self) -> None:
@@ -120,9 +120,9 @@ class AutoUnsealer:
     def _log_migration_state(self, guard: Seal) -> None:
         key_store = self._key_store
         is_pending = guard is not key_store.seal
-        if is_pending == self._told_pending:
+        if is_pending == self._has_logged_migration:
             return
-        self._told_pending = is_pending
+        self._has_logged_migration = is_pending
         if is_pending:
             log.warning("seal migration is pending, unseal with -migrate", before=guard.kind, after=key_store.seal.kind)
         elif key_store.old_seal is not None:
@@ -131,11 +131,11 @@ class AutoUnsealer:
                 disabled=key_store.old_seal.kind,
             )
 
-    async def _retry_unseal(self, pause: Sleep) -> None:
+    async def _retry_unseal(self, sleep: Sleep) -> None:
         wait = _RETRY_BACKOFF.initial_seconds
         while True:
-            await pause(_POLL_INTERVAL_SECONDS if self.failure is None else wait)
-            if self.is_over:
+            await sleep(_POLL_INTERVAL_SECONDS if self.failure is None else wait)
+            if self.is_finished:
                 return
             try:
                 if await self._attempt_unseal():

@@ -90,9 +90,9 @@ def parse_body(kind: type[B], body: object) -> B:
         body = {}
     if not isinstance(body, dict):
         raise BadRequest("failed to decode JSON input: the body must be an object")
-    provided: dict[str, Any] = {str(name).lower(): value for name, value in body.items() if value is not None}
+    fields: dict[str, Any] = {str(name).lower(): value for name, value in body.items() if value is not None}
     try:
-        return msgspec.convert(provided, kind)
+        return msgspec.convert(fields, kind)
     except msgspec.ValidationError as error:
         # msgspec's messages contain types and field names, never values
         raise BadRequest(f"failed to decode JSON input: {error}") from None

@@ -25,11 +25,11 @@ class GenerateRoot:
     def __init__(
         self,
         key_store: RootKeyStore,
-        make_token: Callable[[], Awaitable[str]],
+        create_token: Callable[[], Awaitable[str]],
         discard_token: Callable[[str], Awaitable[None]],
     ) -> None:
         self._key_store = key_store
-        self._make_token = make_token
+        self._create_token = create_token
         self._discard_token = discard_token
         self._attempt: RootGeneration | None = None
 
@@ -108,17 +108,17 @@ class GenerateRoot:
             attempt = self._attempt
             if attempt is None:
                 raise CeremonyRejected("no root generation in progress")
-            authority = self._key_store.read_share_plan()
-            if authority == NO_PLAN:
+            share_plan = self._key_store.read_share_plan()
+            if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
-            shares = attempt.offer(nonce, share, authority.threshold, is_authenticated=is_entitled)
+            shares = attempt.offer(nonce, share, share_plan.threshold, is_authenticated=is_entitled)
         if shares is None:
             return self._build_response(attempt, len(attempt.shares), "")
         with translate_errors("failed to compute root key: "):
-            key = combine_shares(shares, authority.threshold)
+            key = combine_shares(shares, share_plan.threshold)
         with translate_errors("root generation aborted: "):
             await self._key_store.authenticate_offline(key)
-        response = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))
+        response = self._build_response(attempt, share_plan.threshold, await self._create_encoded_token(attempt))
         self.reset()
         return response
 
@@ -139,7 +139,7 @@ class GenerateRoot:
 
     async def _create_encoded_token(self, attempt: RootGeneration) -> str:
         """Create and encode a root token. If encoding fails, revoke the token so that none is left untracked."""
-        token = await self._make_token()
+        token = await self._create_token()
         try:
             with translate_errors():
                 if attempt.otp:

@@ -94,22 +94,24 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
 
     Raises BadRequest if the request gives both with different values: either choice would surprise the operator.
     """
-    provided = {name: regular_name for name, regular_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
-    if not provided:
+    provided_fields = {name: regular_name for name, regular_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
+    if not provided_fields:
         return body, ()
     conflicts = [
         name
-        for name, regular_name in provided.items()
+        for name, regular_name in provided_fields.items()
         if getattr(body, regular_name) not in (0, [], getattr(body, name))
     ]
     if conflicts:
         raise BadRequest(
             f"parameters {','.join(conflicts)} not applicable to seal type {kind}: they differ from"
-            f" {','.join(provided[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold and"
-            " -recovery-pgp-keys"
+            f" {','.join(provided_fields[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold"
+            " and -recovery-pgp-keys"
         )
-    merged = structs.replace(body, **{regular_name: getattr(body, name) for name, regular_name in provided.items()})
-    return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided)),)
+    merged = structs.replace(
+        body, **{regular_name: getattr(body, name) for name, regular_name in provided_fields.items()}
+    )
+    return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided_fields)),)
 
 
 async def generate_keys(order: InitRequest, key_store: RootKeyStore) -> InitKeys:
@@ -135,8 +137,8 @@ def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
     }
 
 
-async def _validate_plan(what: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitRequest:
-    with translate_errors(f"invalid {what} configuration: "):
-        if what != "recovery" or plan != NO_PLAN or pgp_keys:
+async def _validate_plan(key_kind: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitRequest:
+    with translate_errors(f"invalid {key_kind} configuration: "):
+        if key_kind != "recovery" or plan != NO_PLAN or pgp_keys:
             plan.check()
         return InitRequest(plan, await parse_recipients(pgp_keys, plan.shares))

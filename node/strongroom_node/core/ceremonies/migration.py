@@ -27,7 +27,7 @@ class SealMigration:
     def __init__(self, key_store: RootKeyStore) -> None:
         self._key_store = key_store
         self._records: Mapping[str, bytes | None] | None = None
-        self._replaces: bytes | None = None
+        self._replaced_record: bytes | None = None
 
     @property
     def is_pending(self) -> bool:
@@ -47,15 +47,15 @@ class SealMigration:
             raise BadRequest("can't perform a seal migration, no migration seal found")
         return False  # the migration is already done, perhaps by another node
 
-    async def prepare(self, root_key: bytes, held_key: bytes) -> None:
-        """Wrap the keys with the new seal. `held_key` is the key combined from the old seal's shares.
+    async def prepare(self, root_key: bytes, combined_key: bytes) -> None:
+        """Wrap the keys with the new seal. `combined_key` is the key combined from the old seal's shares.
 
         Raises Unavailable or BadRequest, in which case nothing has changed.
         """
         key_store = self._key_store
         with translate_errors("the new seal failed to wrap the keys: "):
-            records = await key_store.build_seal_records(key_store.seal, root_key, held_key)
-        self._records, self._replaces = records, key_store.barrier.get_plain(ROOT_KEY_PATH)
+            records = await key_store.build_seal_records(key_store.seal, root_key, combined_key)
+        self._records, self._replaced_record = records, key_store.barrier.get_plain(ROOT_KEY_PATH)
 
     async def commit(self) -> None:
         """Write the prepared records, if any. A standby keeps them until it can write.
@@ -65,7 +65,7 @@ class SealMigration:
         key_store = self._key_store
         if self._records is None:
             return
-        if key_store.barrier.get_plain(ROOT_KEY_PATH) != self._replaces:  # another node has migrated, or rekeyed
+        if key_store.barrier.get_plain(ROOT_KEY_PATH) != self._replaced_record:  # another node has migrated, or rekeyed
             self.reset()
             return
         before = key_store.active_seal.kind
@@ -79,4 +79,4 @@ class SealMigration:
 
     def reset(self) -> None:
         """Drop the prepared records."""
-        self._records = self._replaces = None
+        self._records = self._replaced_record = None

@@ -144,11 +144,11 @@ class Rekey:
         if record is None:
             raise BadRequest("no backed-up keys found")
         backup = codec.unpack(record)
-        spelled = {
+        base64_shares = {
             fingerprint: [base64.b64encode(bytes.fromhex(share)).decode() for share in shares]
             for fingerprint, shares in backup["keys"].items()
         }
-        return {"nonce": backup["nonce"], "keys": backup["keys"], "keys_base64": spelled}
+        return {"nonce": backup["nonce"], "keys": backup["keys"], "keys_base64": base64_shares}
 
     async def delete_backup(self) -> None:
         """Delete the encrypted shares, if there are any."""
@@ -179,14 +179,14 @@ class Rekey:
         with translate_errors():
             check_share(share)
             progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
-            authority = self._key_store.read_share_plan()
-            if authority == NO_PLAN:
+            share_plan = self._key_store.read_share_plan()
+            if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             word = "rekey" if self._is_recovery else "generation"
-            shares = progress.offer(nonce, share, authority.threshold, word, is_authenticated=is_entitled)
+            shares = progress.offer(nonce, share, share_plan.threshold, word, is_authenticated=is_entitled)
         if shares is None:
             return self.get_status()
-        await self._authenticate(shares, authority.threshold)
+        await self._authenticate(shares, share_plan.threshold)
         return await self._generate_new_key(progress)
 
     async def _submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
@@ -243,8 +243,8 @@ class Rekey:
         """Generate the new key after authentication, and either put it into effect or await its verification."""
         key_store, order = self._key_store, progress.order
         new_key = key_store.generate_key()
-        hands_out = self._is_recovery or not key_store.seal.stores_keys
-        shares = split_key(new_key, order.plan, key_store.entropy) if hands_out else []
+        returns_shares = self._is_recovery or not key_store.seal.stores_keys
+        shares = split_key(new_key, order.plan, key_store.entropy) if returns_shares else []
         with translate_errors():
             recipients = await parse_recipients(order.pgp_keys, order.plan.shares)
             encrypted_shares = await encrypt_shares(shares, recipients)

@@ -74,7 +74,7 @@ class RootKeyStore:
         self.seal = seal
         self.old_seal = old_seal
         self.entropy = entropy
-        self._under_old: bytes | None = None  # a stored root key that is known to be wrapped by `old_seal`
+        self._old_seal_record: bytes | None = None  # a stored root key that is known to be wrapped by `old_seal`
         self._lock = asyncio.Lock()
         self._steps: set[asyncio.Future[Any]] = set()
 
@@ -84,10 +84,10 @@ class RootKeyStore:
         A rekey that stopped after its commit but before updating the root key in memory would be lost at the next
         rotation.
         """
-        running = asyncio.ensure_future(self._run_locked(step))
-        self._steps.add(running)
-        running.add_done_callback(self._discard_step)
-        return await asyncio.shield(running)
+        task = asyncio.ensure_future(self._run_locked(step))
+        self._steps.add(task)
+        task.add_done_callback(self._discard_step)
+        return await asyncio.shield(task)
 
     @property
     def is_initialized(self) -> bool:
@@ -110,7 +110,7 @@ class RootKeyStore:
             try:
                 await self._unwrap_record(ROOT_KEY_PATH, _ROOT, self.seal)
             except UnwrapFailed:
-                self._under_old = wrapped_root  # applies only while the stored record is still this one
+                self._old_seal_record = wrapped_root  # applies only while the stored record is still this one
         return self.active_seal
 
     def read_share_plan(self) -> SharePlan:
@@ -130,15 +130,15 @@ class RootKeyStore:
         """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
 
-    async def initialize(self, root_key: bytes, held_key: bytes, plan: SharePlan) -> None:
-        """Store the first keyring and the seal's records in one commit. `held_key` is what the shares combine to."""
+    async def initialize(self, root_key: bytes, combined_key: bytes, plan: SharePlan) -> None:
+        """Store the first keyring and the seal's records in one commit. The shares combine to `combined_key`."""
         if self.seal.stores_keys:
             records = await self.build_root_records(root_key, None)
             records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), self.seal.kind)
             if plan != NO_PLAN:
-                records |= await self.build_recovery_records(self.seal, held_key, plan, root_key)
+                records |= await self.build_recovery_records(self.seal, combined_key, plan, root_key)
         else:
-            records = await self.build_root_records(root_key, held_key)
+            records = await self.build_root_records(root_key, combined_key)
             records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, self.seal.kind)
         await self.barrier.keyring.initialize(root_key, records)
 
@@ -157,17 +157,17 @@ class RootKeyStore:
             RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, recovery_key),
         }
 
-    async def build_seal_records(self, seal: Seal, root_key: bytes, held_key: bytes) -> dict[str, bytes | None]:
+    async def build_seal_records(self, seal: Seal, root_key: bytes, combined_key: bytes) -> dict[str, bytes | None]:
         """Build every record that puts the store under another seal; None deletes one. Raises SealError.
 
-        Key holders keep their shares: `held_key`, which the shares combine to, becomes the recovery key of an
+        Key holders keep their shares: `combined_key`, which the shares combine to, becomes the recovery key of an
         auto-unseal seal or the unseal key of a Shamir seal.
         """
         plan = self.read_share_plan()
-        records: dict[str, bytes | None] = {**await _wrap_root(_apply_unseal_key(seal, held_key), root_key)}
+        records: dict[str, bytes | None] = {**await _wrap_root(_apply_unseal_key(seal, combined_key), root_key)}
         if seal.stores_keys:
             records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), seal.kind)
-            return records | await self.build_recovery_records(seal, held_key, plan, root_key)
+            return records | await self.build_recovery_records(seal, combined_key, plan, root_key)
         records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, seal.kind)
         return records | dict.fromkeys((RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH, RECOVERY_VERIFIER_PATH))
 
@@ -195,7 +195,7 @@ class RootKeyStore:
 
     def use_seal(self, seal: Seal) -> None:
         """Replace the configured seal by one that has wrapped the stored keys."""
-        self.seal, self.old_seal, self._under_old = seal, None, None
+        self.seal, self.old_seal, self._old_seal_record = seal, None, None
 
     def encode_share_plan(self, plan: SharePlan, kind: str) -> bytes:
         """Encode a share plan for storage. Tampering with it gains nothing: too few shares give a wrong key."""
@@ -293,8 +293,8 @@ class RootKeyStore:
         for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH, JOIN_KEY_PATH):
             blob = self.barrier.get_plain(path)
             if blob is not None and not self.seal.is_current(blob):
-                with await self.seal.unwrap(blob) as opened:
-                    changed[path] = await _wrap_verified(self.seal, opened.reveal())
+                with await self.seal.unwrap(blob) as plaintext:
+                    changed[path] = await _wrap_verified(self.seal, plaintext.reveal())
         if RECOVERY_KEY_PATH in changed or self._read_current_verifier() is None:
             changed |= await self.rebuild_verifier(self.barrier.keys.root_key(), changed.get(RECOVERY_KEY_PATH))
         return changed
@@ -320,15 +320,19 @@ class RootKeyStore:
 
     def _select_active_seal(self) -> Seal | None:
         """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
-        stored, old = self._read_seal_type(), self.old_seal
-        if old is not None and old.kind == stored and (stored != self.seal.kind or self._is_wrapped_by_old_seal()):
-            return old
+        stored, old_seal = self._read_seal_type(), self.old_seal
+        if (
+            old_seal is not None
+            and old_seal.kind == stored
+            and (stored != self.seal.kind or self._is_wrapped_by_old_seal())
+        ):
+            return old_seal
         if stored == self.seal.kind:
             return self.seal
         return ShamirSeal() if stored == ShamirSeal.kind else None
 
     def _is_wrapped_by_old_seal(self) -> bool:
-        return self._under_old is not None and self._under_old == self.barrier.get_plain(ROOT_KEY_PATH)
+        return self._old_seal_record is not None and self._old_seal_record == self.barrier.get_plain(ROOT_KEY_PATH)
 
     async def _unwrap_record(self, path: str, purpose: bytes, seal: Seal) -> bytes:
         blob = self.barrier.get_plain(path)
@@ -384,8 +388,8 @@ def _decode_config(record: bytes) -> dict[str, object]:
 
 async def _unwrap_key(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
     """Unwrap a key and verify its purpose. Raises UnwrapFailed or SealUnavailable."""
-    with await seal.unwrap(blob) as opened:
-        payload = opened.reveal()
+    with await seal.unwrap(blob) as plaintext:
+        payload = plaintext.reveal()
     if not payload.startswith(purpose) or len(payload) != len(purpose) + KEY_BYTES:
         raise UnwrapFailed("the wrapped key is for another use")
     return payload[len(purpose) :]
@@ -403,7 +407,7 @@ async def _wrap_verified(seal: Seal, payload: bytes) -> bytes:
     already lost. Raises UnwrapFailed, SealUnavailable or SealRefused.
     """
     blob = await seal.wrap(payload)
-    with await seal.unwrap(blob) as opened:
-        if not hmac.compare_digest(opened.reveal(), payload):
+    with await seal.unwrap(blob) as plaintext:
+        if not hmac.compare_digest(plaintext.reveal(), payload):
             raise UnwrapFailed("the seal's decryption did not return the original plaintext")
     return blob

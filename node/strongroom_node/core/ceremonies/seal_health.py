@@ -40,10 +40,10 @@ class SealHealthMonitor:
         """Return how long the seal has been unhealthy; 0 if it is healthy."""
         return 0.0 if self._unhealthy_since is None else self._clock() - self._unhealthy_since
 
-    async def run(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
+    async def run(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Check the seal until canceled."""
         while True:
-            await pause(await self.check_health())
+            await sleep(await self.check_health())
 
     async def check_health(self) -> float:
         """Check the seal once, and return the seconds until the next check."""

@@ -58,7 +58,7 @@ class SealManager:
         barrier: Barrier,
         seal: Seal,
         *,
-        make_root_token: Callable[[], Awaitable[str]],
+        create_root_token: Callable[[], Awaitable[str]],
         on_unsealed: Callable[[], Awaitable[None]],
         on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
         discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
@@ -69,7 +69,7 @@ class SealManager:
         peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Create the keeper. Callbacks run with its lock held, so they must not call it.
+        """Create the manager. Callbacks run with its lock held, so they must not call it.
 
         `on_unsealed` prepares the node to serve and creates a new cluster's initial records. It runs with the barrier
         unsealed, after every unseal and once during init. `on_sealing` stops serving, including anything that a failed
@@ -78,40 +78,40 @@ class SealManager:
         `before_init` makes the log accept writes, if that requires a cluster. `on_root_key_change` is called before a
         new root key takes effect, and returns the records to replace with it.
 
-        `make_root_token` stores and returns a root token, and `discard_root_token` revokes one that could not be
+        `create_root_token` stores and returns a root token, and `discard_root_token` revokes one that could not be
         delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
         nodes.
         """
         self.key_store = RootKeyStore(barrier, seal, old_seal)
         self.access = CeremonyAccess()
         self._barrier = barrier
-        self._make_root_token = make_root_token
+        self._create_root_token = create_root_token
         self._on_unsealed = on_unsealed
         self._on_sealing = on_sealing
         self._before_init = before_init
         self._get_node_info = get_node_info
         self._clock = clock
         self._migration = SealMigration(self.key_store)
-        self._unsealing = ShareUnsealer(self.key_store, self._migration)
-        self.asks_to_join = False
+        self._share_unsealer = ShareUnsealer(self.key_store, self._migration)
+        self.is_joining = False
         """Whether this node is trying to join a cluster."""
         self._has_seal = asyncio.Event()
         """Set once the required shares are known, because this node was invited or initialized."""
-        self._seals_work = LoopSupervisor()  # runs until the node stops or the seal changes
-        self._staging = LoopSupervisor()  # runs until the node stops
-        self._watching = LoopSupervisor()  # runs while the node is unsealed
+        self._seal_tasks = LoopSupervisor()  # runs until the node stops or the seal changes
+        self._staging_tasks = LoopSupervisor()  # runs until the node stops
+        self._health_tasks = LoopSupervisor()  # runs while the node is unsealed
         self.watch = SealHealthMonitor(seal, self.maintain_seal, clock)
-        self.opening = AutoUnsealer(self.key_store, self._auto_unseal, clock)
+        self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, build_no_records, is_recovery=True)
-        self.generate_root = GenerateRoot(self.key_store, make_root_token, discard_root_token)
+        self.generate_root = GenerateRoot(self.key_store, create_root_token, discard_root_token)
         self.staged = StagedSeal(self.key_store, self._use_seal)
         self.seal_change = SealChange(self.key_store, self.staged, peers)
 
     @property
     def is_initialized(self) -> bool:
         """Return whether this node has keys, or has been invited to an initialized cluster."""
-        return self.key_store.is_initialized or self._unsealing.is_invited
+        return self.key_store.is_initialized or self._share_unsealer.is_invited
 
     @property
     def is_sealed(self) -> bool:
@@ -123,16 +123,16 @@ class SealManager:
         """Return whether the seal is an auto-unseal seal, for which operators hold recovery keys."""
         return self.key_store.seal.stores_keys
 
-    async def start(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
+    async def start(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Auto-unseal at startup if the seal supports it, retrying in the background while it is unreachable.
 
         Raises what `AutoUnsealer.start` raises.
         """
         for seal in (self.key_store.seal, self.key_store.old_seal):
             if seal is not None:
-                self._seals_work.start("seal", seal.run)
-        self._staging.start("staged seal", self.staged.run)
-        await self.opening.start(pause)
+                self._seal_tasks.start("seal", seal.run)
+        self._staging_tasks.start("staged seal", self.staged.run)
+        await self.auto_unsealer.start(sleep)
 
     def stage_seal(self, seal: Seal | None) -> None:
         """Stage the seal of a reloaded configuration, or none. Cancels a seal change: its keys were for another."""
@@ -142,7 +142,7 @@ class SealManager:
     @property
     def seal_unreachable_seconds(self) -> float:
         """Return how long the auto-unseal seal has been known to be unhealthy; 0 if it is healthy."""
-        failure = self.opening.failure
+        failure = self.auto_unsealer.failure
         if self.is_sealed and failure is not None:
             return self._clock() - failure.since
         return self.watch.unreachable_seconds
@@ -170,22 +170,22 @@ class SealManager:
         if body.reset:
             if not self.is_sealed:
                 raise BadRequest("vault is unsealed")
-            self._unsealing.reset()
+            self._share_unsealer.reset()
             return self.get_seal_status()
         if not body.key:
             raise BadRequest("'key' must be specified in request body as JSON, or 'reset' set to true")
         with translate_errors():
             share = decode_share(body.key)
-        if self.asks_to_join and not self.is_initialized:
+        if self.is_joining and not self.is_initialized:
             await self._wait_for_invitation()
-        is_duplicate = self._unsealing.has_share(share)
+        is_duplicate = self._share_unsealer.has_share(share)
         submission = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, migrate=body.migrate))
-        limit = JOIN_TIMEOUT_SECONDS if self._unsealing.is_invited else None
+        limit = JOIN_TIMEOUT_SECONDS if self._share_unsealer.is_invited else None
         try:
-            async with asyncio.timeout(limit) as waiting:
+            async with asyncio.timeout(limit) as join_timeout:
                 await submission
         except TimeoutError:
-            if not waiting.expired():
+            if not join_timeout.expired():
                 raise
         return {**self.get_seal_status(), "duplicate_share": True} if is_duplicate else self.get_seal_status()
 
@@ -203,8 +203,8 @@ class SealManager:
 
     async def stop_auto_unseal(self) -> None:
         """Stop auto-unseal, and wait for an attempt in progress to finish."""
-        await self.opening.stop()
-        self._unsealing.cancel_join()
+        await self.auto_unsealer.stop()
+        self._share_unsealer.cancel_join()
         await self.key_store.run_exclusive(_do_nothing)
 
     async def seal_after_key_change(self) -> None:
@@ -213,12 +213,12 @@ class SealManager:
         An auto-unseal seal then unseals the new store. Raises what `AutoUnsealer.start` raises.
         """
         await self.key_store.run_exclusive(self._seal_barrier)
-        await self.opening.start()
+        await self.auto_unsealer.start()
 
     async def stop(self) -> None:
         """Seal at shutdown, without calling `on_sealing`: the core does its own cleanup."""
-        await self.opening.stop()
-        await self._staging.stop()
+        await self.auto_unsealer.stop()
+        await self._staging_tasks.stop()
         await self.key_store.run_exclusive(self._shut_down)
 
     def get_seal_status(self) -> dict[str, Any]:
@@ -228,13 +228,13 @@ class SealManager:
             "type": self.key_store.seal.kind,
             "initialized": self.is_initialized,
             "sealed": self.is_sealed,
-            **self._unsealing.get_status(),
+            **self._share_unsealer.get_status(),
             "version": node_info.version,
             "build_date": node_info.build_date,
             "migration": self.is_initialized and self._migration.is_pending,
         }
-        if self.is_sealed and self.opening.failure is not None:
-            status["seal_unavailable"] = self.opening.failure.build_status_fields(self._clock())
+        if self.is_sealed and self.auto_unsealer.failure is not None:
+            status["seal_unavailable"] = self.auto_unsealer.failure.build_status_fields(self._clock())
         if not self.is_sealed:
             status |= {"cluster_name": node_info.cluster_name, "cluster_id": node_info.cluster_id}
         if node_info.is_removed:
@@ -254,7 +254,7 @@ class SealManager:
             raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
 
     async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
-        if self._unsealing.is_invited:
+        if self._share_unsealer.is_invited:
             raise BadRequest("Vault is already initialized")
         order = await validate_init(body, self.key_store)
         await self._before_init()
@@ -264,7 +264,7 @@ class SealManager:
         token, warnings = "", list(order.warnings)
         try:
             await self._unseal_barrier(keys.root_key)
-            token = await self._make_root_token()
+            token = await self._create_root_token()
         except Exception as error:  # noqa: BLE001  -- whatever failed, the shares exist only here and must be returned
             # not log.exception: a renderer that shows local variables would print the root key
             log.error(  # noqa: TRY400  -- see above
@@ -280,18 +280,18 @@ class SealManager:
         return keys.build_response(token, warnings)
 
     async def _submit_unseal_share(self, share: bytes, *, migrate: bool) -> None:
-        if self.is_sealed and (root_key := await self._unsealing.submit_share(share, migrate=migrate)) is not None:
+        if self.is_sealed and (root_key := await self._share_unsealer.submit_share(share, migrate=migrate)) is not None:
             await self._unseal_barrier(root_key)
 
     async def _accept_invitation(self, invited_node: InvitedNode) -> None:
-        root_key = await self._unsealing.accept_invitation(invited_node)
+        root_key = await self._share_unsealer.accept_invitation(invited_node)
         self._has_seal.set()
         if root_key is not None:
             await self._unseal_barrier(root_key)
 
     async def _auto_unseal(self, root_key: bytes) -> None:
         async def step() -> None:
-            if self.is_sealed and not self.opening.is_over:
+            if self.is_sealed and not self.auto_unsealer.is_finished:
                 await self._unseal_barrier(root_key)
 
         await self.key_store.run_exclusive(step)
@@ -313,16 +313,16 @@ class SealManager:
             self.rekey_recovery.reset()
         self.key_store.use_seal(seal)
         self.seal_change.reset()
-        await self._watching.stop()
-        await self._seals_work.stop()
-        self._seals_work.start("seal", seal.run)
+        await self._health_tasks.stop()
+        await self._seal_tasks.stop()
+        self._seal_tasks.start("seal", seal.run)
         self.watch = SealHealthMonitor(seal, self.maintain_seal, self._clock)
         if self.has_recovery_keys and not self.is_sealed:
-            self._watching.start("seal watch", self.watch.run)
+            self._health_tasks.start("seal watch", self.watch.run)
 
     async def _shut_down(self) -> None:
-        await self._seals_work.stop()
-        await self._watching.stop()
+        await self._seal_tasks.stop()
+        await self._health_tasks.stop()
         self._reset_ceremonies()
         self._barrier.seal()
 
@@ -340,19 +340,19 @@ class SealManager:
         except BaseException:
             await self._seal_barrier()
             raise
-        self.opening.mark_unsealed()
+        self.auto_unsealer.mark_unsealed()
         if self.has_recovery_keys:
-            self._watching.start("seal watch", self.watch.run)
+            self._health_tasks.start("seal watch", self.watch.run)
         log.info("unsealed")
 
     def _reset_ceremonies(self) -> None:
         for ceremony in (self.rekey, self.rekey_recovery, self.generate_root, self.seal_change):
             ceremony.reset()
         self._migration.reset()
-        self._unsealing.reset()
+        self._share_unsealer.reset()
 
     async def _seal_barrier(self) -> None:
-        await self._watching.stop()
+        await self._health_tasks.stop()
         self._reset_ceremonies()
         try:
             await self._on_sealing()

@@ -60,7 +60,7 @@ class StagedSeal:
             raise SealUnavailable(health.reason)
         is_current = await key_store.is_wrapped_by(seal)
 
-        async def decide() -> None:
+        async def adopt_if_unchanged() -> None:
             if self.seal is not seal or key_store.barrier.get_plain(ROOT_KEY_PATH) != record:
                 return
             if is_current:
@@ -68,7 +68,7 @@ class StagedSeal:
             else:
                 self._foreign_record = record
 
-        await key_store.run_exclusive(decide)
+        await key_store.run_exclusive(adopt_if_unchanged)
 
     async def adopt(self, seal: Seal) -> None:
         """Switch to a seal that has wrapped the stored keys. Call with the ceremony lock held."""

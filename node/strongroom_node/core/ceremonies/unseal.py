@@ -35,7 +35,7 @@ class InvitedNode(Protocol):
         """Join the cluster, and return once its keys are stored on this node. Raises BadRequest or Unavailable."""
         ...
 
-    def give_up(self) -> None:
+    def abort_join(self) -> None:
         """Make `enter` return soon. Safe to call whether or not it is running."""
         ...
 
@@ -128,7 +128,7 @@ class ShareUnsealer:
     def cancel_join(self) -> None:
         """Stop waiting for the cluster's data, which can take minutes, or forever if no member is reachable."""
         if self._invited_node is not None:
-            self._invited_node.give_up()
+            self._invited_node.abort_join()
 
     async def _join_cluster(self, invited_node: InvitedNode, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""

@@ -45,14 +45,14 @@ class PeriodicRunner:
     async def run_hooks(self) -> float:
         """Run the hook of every untainted mount once. Return when one has work next: 0 for soon, infinity for never."""
         started = []
-        async with asyncio.TaskGroup() as visits:
+        async with asyncio.TaskGroup() as hook_tasks:
             for path in list(self._mounts.all()):
                 mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
                 if mount is not None and not mount.tainted:
-                    visit = visits.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
-                    started.append(visit)
-                    await asyncio.wait([visit], timeout=HOOK_WAIT_SECONDS)
-        return min((visit.result() for visit in started), default=math.inf)
+                    hook_task = hook_tasks.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
+                    started.append(hook_task)
+                    await asyncio.wait([hook_task], timeout=HOOK_WAIT_SECONDS)
+        return min((hook_task.result() for hook_task in started), default=math.inf)
 
     async def _run_mount_hook(self, mount: Mount) -> float:
         try:

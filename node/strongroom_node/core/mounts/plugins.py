@@ -41,27 +41,27 @@ class PluginCatalog:
     ) -> None:
         self._scope = scope
         self._services = services
-        self._provided: dict[tuple[str, bool], EngineType] = {}
-        self._outside = installed
+        self._registered: dict[tuple[str, bool], EngineType] = {}
+        self._installed = installed
 
     def register(self, kind: EngineType) -> None:
         """Register a type that the server constructs."""
-        self._provided[kind.name, kind.is_auth] = kind
+        self._registered[kind.name, kind.is_auth] = kind
 
     def clear(self) -> None:
         """Unregister all types. They refer back to their namespace, which is then freed without a collection."""
-        self._provided.clear()
+        self._registered.clear()
 
     def find_type(self, name: str, *, is_auth: bool) -> EngineType:
         """Return the type with this name. Raises BadRequest with Vault's message."""
-        engine_type = self._provided.get((name, is_auth))
+        engine_type = self._registered.get((name, is_auth))
         if engine_type is not None:
             return engine_type
         if is_auth and name in auth_registry.BUILTIN:
             return auth_registry.load_auth_method(name)
         if not is_auth and name in engine_registry.BUILTIN:
             return engine_registry.load_engine_type(name)
-        point = self._outside.get((name, is_auth))
+        point = self._installed.get((name, is_auth))
         if point is None:
             available = ", ".join(self.list_names("auth" if is_auth else "secret"))
             raise BadRequest(f"plugin not found in the catalog: {name[:100]} (available: {available})")
@@ -88,9 +88,9 @@ class PluginCatalog:
     def list_names(self, kind: str) -> list[str]:
         """List the plugins of a kind: `secret`, `auth` or `database`."""
         if kind == "auth":
-            outside = [name for name, is_auth in self._outside if is_auth]
-            return sorted({*auth_registry.BUILTIN, *outside} - {"token"})
+            installed_names = [name for name, is_auth in self._installed if is_auth]
+            return sorted({*auth_registry.BUILTIN, *installed_names} - {"token"})
         if kind == "secret":
-            outside = [name for name, is_auth in self._outside if not is_auth]
-            return sorted({*engine_registry.BUILTIN, *outside} - {"cubbyhole", "identity", "system"})
+            installed_names = [name for name, is_auth in self._installed if not is_auth]
+            return sorted({*engine_registry.BUILTIN, *installed_names} - {"cubbyhole", "identity", "system"})
         return engine_registry.list_database_plugins()

@@ -56,15 +56,15 @@ class Route:
     def canonicalize_path(self, path: str) -> str:
         """Return the canonical path that a request for this path has after routing."""
         matched = self.match(path[len(self.mount.path) :], Operation.HELP)
-        named = None if matched is None else self.names.get(id(matched[0]))
-        if matched is None or named is None:
+        named_path = None if matched is None else self.names.get(id(matched[0]))
+        if matched is None or named_path is None:
             return path
-        return self.mount.path + named.written(named.read(matched[1]))
+        return self.mount.path + named_path.written(named_path.read(matched[1]))
 
     def find_spelling(self, path: Path) -> Spelling | None:
         """Return where full paths that match `path` contain a name with several spellings, or None."""
-        named = self.names.get(id(path))
-        return None if named is None or self.engine.tells_case else named.spelling.below(self.mount.path)
+        named_path = self.names.get(id(path))
+        return None if named_path is None or self.engine.tells_case else named_path.spelling.below(self.mount.path)
 
     def select_node(self, full_path: str, operation: Operation) -> Where:
         """Return which node should handle a request, based on this node's state."""
@@ -74,9 +74,9 @@ class Route:
         path, names = match
         if path.writes is None:
             return path.where
-        named = self.names.get(id(path))
+        named_path = self.names.get(id(path))
         try:
-            will_write = path.writes(self.engine, names if named is None else named.read(names))
+            will_write = path.writes(self.engine, names if named_path is None else named_path.read(names))
         except StorageError:
             return path.where  # the handler will hit the same error, after authorization
         return Where.USUAL if will_write else path.where
@@ -99,33 +99,33 @@ class Router:
     """
 
     def __init__(
-        self, mounts: MountTable, create_engine: EngineFactory, tables: PathTables, closing: BackgroundTasks
+        self, mounts: MountTable, create_engine: EngineFactory, tables: PathTables, close_tasks: BackgroundTasks
     ) -> None:
-        """Create the router. Routes are built on first use, and `closing` owns the tasks that close engines."""
+        """Create the router. Routes are built on first use, and `close_tasks` owns the tasks that close engines."""
         self._mounts = mounts
         self._create_engine = create_engine
-        self._known: dict[str, Mount] | None = None
+        self._loaded_mounts: dict[str, Mount] | None = None
         self._longest = 0
         """The length of the longest mount path, which bounds the prefix search."""
         self._routes: dict[str, Route] = {}
         self._tables = tables
-        self._closing = closing
+        self._close_tasks = close_tasks
         self._is_closed = False
 
     def find(self, path: str) -> Route | None:
         """Return the route whose mount path is a prefix of `path`, or equals it without the trailing slash."""
         mounts = self._mounts.all()
-        if mounts is not self._known:
+        if mounts is not self._loaded_mounts:
             self._sync_routes(mounts)
-        at = path.find("/", 0, self._longest)
-        while at >= 0:
-            prefix = path[: at + 1]
+        slash_index = path.find("/", 0, self._longest)
+        while slash_index >= 0:
+            prefix = path[: slash_index + 1]
             route = self._routes.get(prefix)
             if route is not None:
                 return route
             if prefix in mounts:
                 return self._create_route(mounts[prefix])
-            at = path.find("/", at + 1, self._longest)
+            slash_index = path.find("/", slash_index + 1, self._longest)
         with_slash = path + "/"
         return self._create_route(mounts[with_slash]) if with_slash in mounts else None
 
@@ -190,12 +190,12 @@ class Router:
         """Close every engine. Each is recreated on its next use."""
         routes, self._routes = self._routes, {}
         for route in routes.values():
-            close_in_background(route.engine, route.mount.path, self._closing)
+            close_in_background(route.engine, route.mount.path, self._close_tasks)
 
     async def close(self) -> None:
         """Close every engine and create none until `reopen`. In the meantime, routing raises Sealed."""
         self.start_closing()
-        await self._closing.join()
+        await self._close_tasks.join()
 
     def start_closing(self) -> None:
         """Close like `close`, without waiting for the engines."""
@@ -210,8 +210,8 @@ class Router:
         for path, route in list(self._routes.items()):
             if mounts.get(path) != route.mount:
                 del self._routes[path]
-                close_in_background(route.engine, path, self._closing)
-        self._known, self._longest = mounts, max(map(len, mounts), default=0)
+                close_in_background(route.engine, path, self._close_tasks)
+        self._loaded_mounts, self._longest = mounts, max(map(len, mounts), default=0)
 
     def _create_route(self, mount: Mount) -> Route:
         if self._is_closed:

@@ -18,7 +18,7 @@ PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 
 _NAMESPACE_CLASH = "path is already in use by the namespace {}/; a mount cannot be created in or moved to another one"
 
-_FOLDERS = ("mounts/", "auth/")
+_STORAGE_PREFIXES = ("mounts/", "auth/")
 
 
 def generate_accessor(kind: str) -> str:
@@ -29,20 +29,26 @@ def generate_accessor(kind: str) -> str:
 def build_default_mounts(now: float) -> list[Mount]:
     """Return the mounts of a new cluster."""
 
-    def make(path: str, kind: str, description: str, **more: object) -> Mount:
-        accessor = generate_accessor(f"auth_{kind}" if more.get("is_auth") else kind)
+    def build_mount(path: str, kind: str, description: str, **settings: object) -> Mount:
+        accessor = generate_accessor(f"auth_{kind}" if settings.get("is_auth") else kind)
         values = {"uuid": random_uuid(), "path": path, "type": kind, "accessor": accessor}
-        return msgspec.convert({**values, "description": description, "created": now, **more}, Mount)
+        return msgspec.convert({**values, "description": description, "created": now, **settings}, Mount)
 
-    passes = {"passthrough_request_headers": ("Authorization",)}
-    accepts = {"passthrough_request_headers": ("Accept",)}
+    authorization_passthrough = {"passthrough_request_headers": ("Authorization",)}
+    accept_passthrough = {"passthrough_request_headers": ("Accept",)}
     return [
-        make("cubbyhole/", "cubbyhole", "per-token private secret storage", local=True),
-        make("identity/", "identity", "identity store", config=passes),
-        make(
-            "sys/", "system", "system endpoints used for control, policy and debugging", seal_wrap=True, config=accepts
+        build_mount("cubbyhole/", "cubbyhole", "per-token private secret storage", local=True),
+        build_mount("identity/", "identity", "identity store", config=authorization_passthrough),
+        build_mount(
+            "sys/",
+            "system",
+            "system endpoints used for control, policy and debugging",
+            seal_wrap=True,
+            config=accept_passthrough,
         ),
-        make("auth/token/", "token", "token based credentials", is_auth=True, config={"token_type": "default-service"}),
+        build_mount(
+            "auth/token/", "token", "token based credentials", is_auth=True, config={"token_type": "default-service"}
+        ),
     ]
 
 
@@ -65,7 +71,9 @@ class MountTable:
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
         self._by_accessor: dict[str, Mount] = {}
-        self._known: dict[str, dict[str, DecodedRecord[Mount]]] = {prefix: {} for prefix in _FOLDERS}
+        self._cached_generation: dict[str, dict[str, DecodedRecord[Mount]]] = {
+            prefix: {} for prefix in _STORAGE_PREFIXES
+        }
 
     @property
     def generation(self) -> int:
@@ -76,10 +84,11 @@ class MountTable:
         """Return all mounts by path, as the same object until a mount changes. Auth paths start with `auth/`."""
         generation = self._scope.generation("mounts")
         if generation != self._generation:
-            self._known = {
-                prefix: self._view.table(prefix, _decode_mount, cached) for prefix, cached in self._known.items()
+            self._cached_generation = {
+                prefix: self._view.table(prefix, _decode_mount, cached)
+                for prefix, cached in self._cached_generation.items()
             }
-            entries = (entry.value for table in self._known.values() for entry in table.values())
+            entries = (entry.value for table in self._cached_generation.values() for entry in table.values())
             self._mounts = {mount.path: mount for mount in entries}
             self._by_accessor = {mount.accessor: mount for mount in self._mounts.values()}
             self._generation = generation
@@ -142,11 +151,11 @@ class MountTable:
     def require_free_in(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
         """Raise BadRequest if an applied or in-flight mount other than `own_uuid` is at, above or below `path`."""
         tx = tx.at(self._view)
-        others: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
-        for prefix in _FOLDERS:
-            others |= {uuid: tx.get_checked(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
-        others.pop(own_uuid, None)
-        _require_free_path(path, (other.path for other in others.values() if other is not None))
+        mounts_by_uuid: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
+        for prefix in _STORAGE_PREFIXES:
+            mounts_by_uuid |= {uuid: tx.get_checked(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
+        mounts_by_uuid.pop(own_uuid, None)
+        _require_free_path(path, (other.path for other in mounts_by_uuid.values() if other is not None))
 
     async def remove(self, mount: Mount) -> None:
         """Delete the entry of a mount whose storage and leases have already been removed."""
@@ -201,12 +210,12 @@ def normalize_mount_path(path: str, *, is_auth: bool = False) -> str:
 
     Raises BadRequest for empty, padded or relative paths.
     """
-    cleaned = "/".join(part for part in path.split("/") if part)
-    if not cleaned or any(part in {".", ".."} or part != part.strip() for part in cleaned.split("/")):
+    normalized = "/".join(part for part in path.split("/") if part)
+    if not normalized or any(part in {".", ".."} or part != part.strip() for part in normalized.split("/")):
         raise BadRequest(f'invalid mount path "{path[:200]}"')
-    if len(cleaned) > 200 or not cleaned.isprintable() or "+" in cleaned.split("/") or "*" in cleaned:
+    if len(normalized) > 200 or not normalized.isprintable() or "+" in normalized.split("/") or "*" in normalized:
         raise BadRequest("mount path is too long or contains invalid characters")
-    return f"auth/{cleaned}/" if is_auth else f"{cleaned}/"
+    return f"auth/{normalized}/" if is_auth else f"{normalized}/"
 
 
 __all__ = [

@@ -39,7 +39,7 @@ class MountTrash:
     def list_entries(self) -> list[TrashedMount]:
         """Return all entries, including expired ones, the most recently disabled first."""
         self._cached = self._view.table("", _decode_entry, self._cached)
-        return sorted((known.value for known in self._cached.values()), key=lambda entry: -entry.disabled)
+        return sorted((cached.value for cached in self._cached.values()), key=lambda entry: -entry.disabled)
 
     def contains(self, accessor: str) -> bool:
         """Return whether the mount with this accessor is in the trash."""

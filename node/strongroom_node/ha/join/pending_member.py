@@ -63,7 +63,7 @@ class PendingMember:
         finally:
             self._arrival = None
 
-    def give_up(self) -> None:
+    def abort_join(self) -> None:
         """Stop waiting for the data, because the node is shutting down."""
         if self._arrival is not None:
             self._arrival.reschedule(0)

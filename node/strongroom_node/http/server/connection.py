@@ -143,7 +143,7 @@ class HTTPConnection(asyncio.Protocol):
         """
         if self._task is not None:
             components = self._listener.responder.components
-            components.login_work.drop_queued_work(self._task)
+            components.login_pool.drop_queued_work(self._task)
             components.watchers.unregister(self._task)
 
     def data_received(self, data: bytes) -> None:

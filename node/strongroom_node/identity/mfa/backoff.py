@@ -13,13 +13,13 @@ BACKOFF_SECONDS_MAX: Final = 900.0
 """Same as the default user lockout. It allows about 100 attempts a day: one correct 6-digit guess in ten years."""
 
 
-def compute_remaining_backoff(tries: MFAAttempts, allowed: int, pause: float, now: float) -> float:
+def compute_remaining_backoff(attempts: MFAAttempts, allowed: int, first_delay: float, now: float) -> float:
     """Return the seconds until the next attempt is allowed, or 0.
 
-    The delay is `pause` after `allowed` failures, and doubles with each further failure.
+    The delay is `first_delay` after `allowed` failures, and doubles with each further failure.
     """
-    over = tries.failures - allowed
-    if over < 0:
+    excess_failures = attempts.failures - allowed
+    if excess_failures < 0:
         return 0.0
-    backoff = Backoff(pause, BACKOFF_SECONDS_MAX).compute_delay(over + 1)
-    return max(0.0, tries.last + backoff - now)
+    backoff = Backoff(first_delay, BACKOFF_SECONDS_MAX).compute_delay(excess_failures + 1)
+    return max(0.0, attempts.last + backoff - now)

@@ -71,7 +71,7 @@ class MFAValidator:
             if method is not None
         ]
 
-    async def validate(self, enforcements: Collection[Enforcement], person: LoginUser, factors: Factors) -> None:
+    async def validate(self, enforcements: Collection[Enforcement], user: LoginUser, factors: Factors) -> None:
         """Validate one method of each enforcement. A method that satisfies several is validated only once.
 
         Raises PermissionDenied with the reasons for the failure.
@@ -79,9 +79,9 @@ class MFAValidator:
         validated: set[str] = set()
         for enforcement in enforcements:
             if validated.isdisjoint(enforcement.mfa_method_ids):
-                validated.add(await self._satisfy_enforcement(enforcement, person, factors))
+                validated.add(await self._satisfy_enforcement(enforcement, user, factors))
 
-    async def _satisfy_enforcement(self, enforcement: Enforcement, person: LoginUser, factors: Factors) -> str:
+    async def _satisfy_enforcement(self, enforcement: Enforcement, user: LoginUser, factors: Factors) -> str:
         reasons: list[str] = []
         for method_id in dict.fromkeys(enforcement.mfa_method_ids):  # a duplicate must not cost another attempt
             method = self._store.get_method(method_id)
@@ -89,9 +89,9 @@ class MFAValidator:
             if method is None or passcodes is None:
                 continue
             try:
-                await self._validate_factor(method, person, get_passcode(passcodes))
-            except FactorRejected as refusal:
-                reasons.append(str(refusal))
+                await self._validate_factor(method, user, get_passcode(passcodes))
+            except FactorRejected as rejection:
+                reasons.append(str(rejection))
             except WebFailed as failure:
                 reasons.append(f"the request to the MFA service failed: {failure}")
             else:
@@ -102,27 +102,27 @@ class MFAValidator:
         message = format_multierror(*reasons, f"login MFA validation failed for methodID: [{ids}]")
         raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {message}")
 
-    async def _validate_factor(self, method: MFAMethod, person: LoginUser, passcode: str) -> None:
+    async def _validate_factor(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
         """Validate one second factor. Raise FactorRejected if it is rejected, or WebFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
-            await self._check_passcode(method, method.settings, person.identity.id, passcode)
+            await self._check_passcode(method, method.settings, user.identity.id, passcode)
         else:
-            await self._validate_with_service(method, person, passcode)
+            await self._validate_with_service(method, user, passcode)
 
     async def _check_passcode(self, method: MFAMethod, settings: TOTPSettings, entity_id: str, passcode: str) -> None:
         """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2)."""
         path, now = f"{method.id}/{entity_id}", self._store.now()
         with self._store.view.transaction() as tx:
             secret = tx.get_checked(records.SECRET + path, records.decode_secret)
-            tries = tx.get_checked(records.ATTEMPTS + path, records.decode_attempts) or MFAAttempts()
+            attempts = tx.get_checked(records.ATTEMPTS + path, records.decode_attempts) or MFAAttempts()
             if secret is None:
                 raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
-            _enforce_backoff(tries, settings.max_validation_attempts, secret.period, now)
+            _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
             used = max(secret.periods_of(passcode, now), default=-1)
-            is_fresh = used > tries.used
+            is_fresh = used > attempts.used
             tx.put(
                 records.ATTEMPTS + path,
-                records.encode(MFAAttempts(used=used) if is_fresh else _add_failures(tries, now)),
+                records.encode(MFAAttempts(used=used) if is_fresh else _add_failures(attempts, now)),
             )
         await tx.commit()
         if used < 0:
@@ -130,13 +130,13 @@ class MFAValidator:
         if not is_fresh:
             raise FactorRejected(f"code already used; new code is available in {secret.period} seconds")
 
-    async def _validate_with_service(self, method: MFAMethod, person: LoginUser, passcode: str) -> None:
+    async def _validate_with_service(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
-        username, path = render_username(method, person.identity), f"{records.ATTEMPTS}{method.id}/{person.identity.id}"
+        username, path = render_username(method, user.identity), f"{records.ATTEMPTS}{method.id}/{user.identity.id}"
         await self._add_failed_attempts(path, 1)
         started = self._environment.now()
         try:
-            caller = ServiceUser(username, person.address, passcode)
+            caller = ServiceUser(username, user.address, passcode)
             await load_validator(method.type)(self._environment, method.settings, caller)
         except WebFailed:
             if self._environment.now() - started < CONFIRM_TIMEOUT_SECONDS:
@@ -146,14 +146,14 @@ class MFAValidator:
             tx.delete(path)
         await tx.commit()
 
-    async def _add_failed_attempts(self, path: str, more: int) -> None:
-        """Add `more` to the failed attempts. Raise FactorRejected if a new attempt comes during the backoff."""
+    async def _add_failed_attempts(self, path: str, count: int) -> None:
+        """Add `count` to the failed attempts. Raise FactorRejected if a new attempt comes during the backoff."""
         now = self._store.now()
         with self._store.view.transaction() as tx:
-            tries = tx.get_checked(path, records.decode_attempts) or MFAAttempts()
-            if more > 0:
-                _enforce_backoff(tries, SERVICE_ATTEMPTS_MAX, SERVICE_BACKOFF_SECONDS, now)
-            tx.put(path, records.encode(_add_failures(tries, now, more)))
+            attempts = tx.get_checked(path, records.decode_attempts) or MFAAttempts()
+            if count > 0:
+                _enforce_backoff(attempts, SERVICE_ATTEMPTS_MAX, SERVICE_BACKOFF_SECONDS, now)
+            tx.put(path, records.encode(_add_failures(attempts, now, count)))
         await tx.commit()
 
 
@@ -166,14 +166,14 @@ def render_username(method: MFAMethod, identity: IdentityContext) -> str:
     return username
 
 
-def _add_failures(tries: MFAAttempts, now: float, more: int = 1) -> MFAAttempts:
-    return MFAAttempts(failures=max(0, tries.failures + more), last=now, used=tries.used)
+def _add_failures(attempts: MFAAttempts, now: float, count: int = 1) -> MFAAttempts:
+    return MFAAttempts(failures=max(0, attempts.failures + count), last=now, used=attempts.used)
 
 
-def _enforce_backoff(tries: MFAAttempts, allowed: int, pause: float, now: float) -> None:
-    left = compute_remaining_backoff(tries, allowed, pause, now)
+def _enforce_backoff(attempts: MFAAttempts, allowed: int, first_delay: float, now: float) -> None:
+    left = compute_remaining_backoff(attempts, allowed, first_delay, now)
     if left > 0:
         raise FactorRejected(
-            f"maximum MFA validation attempts {tries.failures + 1} exceeded the allowed attempts {allowed}. "
+            f"maximum MFA validation attempts {attempts.failures + 1} exceeded the allowed attempts {allowed}. "
             f"Please try again in {math.ceil(left)} seconds"
         )

@@ -17,13 +17,13 @@ from strongroom_storage.crypto.entropy import random_uuid
 
 PENDING_TTL_SECONDS: Final = 300.0
 """Same value as in Vault; long enough for the user to fetch a phone."""
-_OLD_MAX: Final = 16
+_EXPIRED_DELETIONS_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS: Final = 1000
 
 
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
-    """A pending login and its origin. It expires at `ends` (Unix seconds).
+    """A pending login and its origin. It expires at `expire_time` (Unix seconds).
 
     `changes` maps the storage key of each mount record that the login depends on to the log index of its last change.
     `auth` uses the field names of the first release, whose nodes may handle the validation during a rolling upgrade.
@@ -33,7 +33,7 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     accessor: str
     address: str
-    ends: float
+    expire_time: float = msgspec.field(name="ends")
     changes: dict[str, int] = {}
 
     @property
@@ -76,10 +76,15 @@ class PendingLogins:
             "entity_id": entity_id,
         }
         pending = PendingLogin(
-            auth=auth, path=path, accessor=accessor, address=address, ends=now + PENDING_TTL_SECONDS, changes=changes
+            auth=auth,
+            path=path,
+            accessor=accessor,
+            address=address,
+            expire_time=now + PENDING_TTL_SECONDS,
+            changes=changes,
         )
         with self._view.transaction() as tx:
-            for due in tx.walk(records.DUE, limit=_OLD_MAX):
+            for due in tx.walk(records.DUE, limit=_EXPIRED_DELETIONS_MAX):
                 if int(due.partition("/")[0], 16) <= now * _MILLISECONDS:
                     tx.delete(records.DUE + due)
                     tx.delete(records.LOGIN + due.partition("/")[2])
@@ -104,8 +109,8 @@ class PendingLogins:
 
     def _read_unexpired(self, record: bytes | None) -> PendingLogin | None:
         pending = None if record is None else _decode(record)
-        return pending if pending is not None and self._now() < pending.ends else None
+        return pending if pending is not None and self._now() < pending.expire_time else None
 
 
 def _build_expiry_key(login_id: str, pending: PendingLogin) -> str:
-    return f"{records.DUE}{math.ceil(pending.ends * _MILLISECONDS):016x}/{login_id}"
+    return f"{records.DUE}{math.ceil(pending.expire_time * _MILLISECONDS):016x}/{login_id}"

@@ -99,8 +99,8 @@ class PingIDSettings(_ServiceSettings, frozen=True, kw_only=True, tag="pingid"):
 
     def describe(self) -> dict[str, Any]:
         """Return the settings in API format, without the key and the token."""
-        shown = ("admin_url", "authenticator_url", "idp_url", "org_alias", "use_signature")
-        return {name: getattr(self, name) for name in shown}
+        public_fields = ("admin_url", "authenticator_url", "idp_url", "org_alias", "use_signature")
+        return {name: getattr(self, name) for name in public_fields}
 
 
 MethodSettings = TOTPSettings | DuoSettings | OktaSettings | PingIDSettings

@@ -14,7 +14,7 @@ from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
 
-_STEP: Final = 5000
+_DELETE_BATCH_SIZE: Final = 5000
 """Number of secrets that one transaction deletes when their method is deleted."""
 
 
@@ -42,12 +42,12 @@ class MFAStore:
         Raises BadRequest if no method of this type has the ID, or if another method has the name.
         """
         with self.view.transaction() as tx:
-            named = next((method for method in self._read_methods(tx) if name and method.name == name), None)
-            existing = self._read_method(tx, method_id) if method_id else named
+            namesake = next((method for method in self._read_methods(tx) if name and method.name == name), None)
+            existing = self._read_method(tx, method_id) if method_id else namesake
             if method_id and (existing is None or existing.type != records.get_method_type(settings)):
                 raise BadRequest(f'no MFA method of this type has the ID "{method_id[:64]}"')
-            if named is not None and (
-                existing is None or existing.id != named.id or existing.type != records.get_method_type(settings)
+            if namesake is not None and (
+                existing is None or existing.id != namesake.id or existing.type != records.get_method_type(settings)
             ):
                 raise BadRequest("another MFA method has this name")
             updated = MFAMethod(
@@ -63,17 +63,18 @@ class MFAStore:
         """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""
         if not is_id(method_id):
             return
-        more = True
-        while more:
+        has_more = True
+        while has_more:
             with self.view.transaction() as tx:
                 method = self._read_method(tx, method_id)
                 if method is None or method.type != kind:
                     return
                 self._require_unused(tx, method_id)
-                more = any(
-                    tx.delete_tree(prefix + method_id, _STEP) == _STEP for prefix in (records.SECRET, records.ATTEMPTS)
+                has_more = any(
+                    tx.delete_tree(prefix + method_id, _DELETE_BATCH_SIZE) == _DELETE_BATCH_SIZE
+                    for prefix in (records.SECRET, records.ATTEMPTS)
                 )
-                if not more:
+                if not has_more:
                     tx.delete(records.METHOD + method_id)
             await tx.commit()
 
@@ -157,13 +158,13 @@ class MFAStore:
         """
         mfa_tx = tx.at(self.view)
         for method_id in mfa_tx.list_page(records.METHOD):
-            moved = mfa_tx.get(f"{records.SECRET}{method_id}/{source_id}")
-            if moved is not None and mfa_tx.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
+            source_secret = mfa_tx.get(f"{records.SECRET}{method_id}/{source_id}")
+            if source_secret is not None and mfa_tx.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
                 if not keep_targets:
                     raise BadRequest(
                         f"both entities have a secret for MFA method {method_id}: 'force' keeps that of to_entity_id"
                     )
-            elif moved is not None:
+            elif source_secret is not None:
                 for prefix in (records.SECRET, records.ATTEMPTS):
                     record = mfa_tx.get(f"{prefix}{method_id}/{source_id}")
                     if record is not None:

@@ -53,8 +53,8 @@ ROSTER_EXPIRY_SECONDS: Final = 3600.0
 class DatabaseBackend(ClusterComponents):
     """The implementation of `ClusterBackend` for a shared database. Node records are stored as they are with Raft."""
 
-    joining = None
-    is_removed = is_alone = False
+    joiner = None
+    is_removed = is_single_node = False
 
     def __init__(self, store: DatabaseStore, core: "Core", hooks: GatewayHooks, lock: ConsulLock | None = None) -> None:
         """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
@@ -69,7 +69,7 @@ class DatabaseBackend(ClusterComponents):
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self._was_initialized = False
-        self._founding: asyncio.TimerHandle | None = None
+        self._is_bootstrapping: asyncio.TimerHandle | None = None
         self._lock = lock
         if lock is not None:
             keyring = store.barrier.keyring
@@ -86,12 +86,14 @@ class DatabaseBackend(ClusterComponents):
         if not self.log.is_active or self.store.barrier.keyring.is_initialized:
             await self._release_leadership()
             raise BadRequest("another node is being initialized or is already initialized; check its status")
-        self._founding = asyncio.get_running_loop().call_later(BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap)
+        self._is_bootstrapping = asyncio.get_running_loop().call_later(
+            BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap
+        )
 
     def _abandon_bootstrap(self) -> None:
         """Release leadership if the node is still sealed: a node without keys must not remain leader."""
         if self.store.barrier.is_sealed:
-            self._core.afterwards.start("founding", self._release_leadership)
+            self._core.lifetime_tasks.start("founding", self._release_leadership)
 
     def _compete_for_leadership(self) -> None:
         """Start competing for leadership."""
@@ -107,8 +109,8 @@ class DatabaseBackend(ClusterComponents):
 
     async def on_unsealed(self) -> None:
         """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
-        if self._founding is not None:
-            self._founding.cancel()
+        if self._is_bootstrapping is not None:
+            self._is_bootstrapping.cancel()
         self._certificate.invalidate()
         try:
             self._certificate.renew()
@@ -251,8 +253,8 @@ class DatabaseBackend(ClusterComponents):
             with suppress(OSError):  # the echo loop retries, and logs the error
                 self._certificate.renew()  # the first CA may have arrived
         is_initialized = barrier.keyring.is_initialized
-        is_founded = is_initialized and not self._was_initialized and not self.log.is_active
-        if is_founded and self._core.seal_manager.has_recovery_keys and barrier.is_sealed:
+        was_initialized_by_peer = is_initialized and not self._was_initialized and not self.log.is_active
+        if was_initialized_by_peer and self._core.seal_manager.has_recovery_keys and barrier.is_sealed:
             self._core.on_locked_out()  # auto-unseal after another node has initialized the cluster
         self._was_initialized = is_initialized
 
@@ -310,8 +312,8 @@ class DatabaseBackend(ClusterComponents):
         descriptions = []
         for node_id, record in sorted(self.roster.all().items()):
             silence_seconds = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
-            heard_at = None if silence_seconds is None else self._core.now() - silence_seconds
-            node = format_node(record, heard_at, is_active=node_id == self.log.leader)
+            last_echo_time = None if silence_seconds is None else self._core.now() - silence_seconds
+            node = format_node(record, last_echo_time, is_active=node_id == self.log.leader)
             descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
         return descriptions
 

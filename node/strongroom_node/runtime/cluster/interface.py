@@ -58,7 +58,7 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def joining(self) -> ClusterJoiner | None:
+    def joiner(self) -> ClusterJoiner | None:
         """Return the component that joins an uninitialized node to a cluster, or None if the storage needs none."""
         ...
 
@@ -68,7 +68,7 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def is_alone(self) -> bool:
+    def is_single_node(self) -> bool:
         """Return whether this is the only node that can acknowledge writes."""
         ...
 
@@ -130,7 +130,7 @@ class ClusterBackend(Protocol):
         ...
 
     def add_change_listener(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever `is_alone` may have changed or the full state may have been replaced."""
+        """Call `listener` whenever `is_single_node` may have changed or the full state may have been replaced."""
         ...
 
     def register_metrics(self, metrics: Metrics) -> None:
@@ -146,9 +146,9 @@ class StandaloneBackend:
     peers = None
     archives = None
     drill_cluster = None
-    joining = None
+    joiner = None
     is_removed = are_reads_failing = False
-    is_alone = True
+    is_single_node = True
 
     def __init__(self, _core: object, _hooks: GatewayHooks | None = None) -> None:
         """Ignore the arguments, which a node without a gateway does not need."""

@@ -82,7 +82,7 @@ class ClusterJoiner:
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""
         client = self._request_invitation(targets, non_voter=non_voter)
-        self._seal_manager.asks_to_join = True
+        self._seal_manager.is_joining = True
         self._background.start("joining", lambda: self._retry_join(client))
 
     async def stop(self) -> None:

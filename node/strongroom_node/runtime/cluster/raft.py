@@ -31,10 +31,10 @@ class RaftBackend(RaftCluster):
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self.peers = self.archives = self.drill_cluster = self
-        self.joining = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
+        self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
 
     @property
-    def is_alone(self) -> bool:
+    def is_single_node(self) -> bool:
         """Return whether this node is the only member.
 
         Another node must first be added as a learner and later be promoted to voter. Each membership change is applied

@@ -148,11 +148,11 @@ class RESTClient:
         while True:
             try:
                 response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
-            except CloudOutcomeUnknown as lost:
+            except CloudOutcomeUnknown as unknown_outcome:
                 if not is_idempotent:
                     raise
                 if has_reconnected:
-                    raise SystemUnreachable(*lost.messages) from None
+                    raise SystemUnreachable(*unknown_outcome.messages) from None
                 has_reconnected = True
                 continue
             if response.status < 300:
@@ -299,9 +299,9 @@ class RESTClient:
         status, service = response.status, self._describe(url)
         if details.cause is ErrorCause.RATE_LIMIT or (status == 429 and details.cause is None):
             retry_after = parse_retry_after(response.headers)
-            advice = "later" if retry_after is None else f"in {retry_after:.0f} s"
+            retry_hint = "later" if retry_after is None else f"in {retry_after:.0f} s"
             reason = f" ({details.reason})" if details.reason else ""
-            return CloudThrottled(f"{service} throttled the call to {operation}; retry {advice}{reason}")
+            return CloudThrottled(f"{service} throttled the call to {operation}; retry {retry_hint}{reason}")
         if details.cause is None and (status >= 500 or status == 408):
             kind = SystemUnreachable if is_idempotent else CloudOutcomeUnknown
             return kind(f"{service} responded to the call to {operation} with status {status}")

@@ -72,7 +72,10 @@ def ensure_parsed(certificate: x509.Certificate) -> x509.Certificate:
 def read_certificates(text: str) -> tuple[x509.Certificate, ...]:
     """Parse the certificates in a PEM string. Raises ValueError if there is none, or if one is malformed."""
     try:
-        return tuple(ensure_parsed(each) for each in x509.load_pem_x509_certificates(text.encode("ascii", "replace")))
+        return tuple(
+            ensure_parsed(certificate)
+            for certificate in x509.load_pem_x509_certificates(text.encode("ascii", "replace"))
+        )
     except UNREADABLE as error:
         raise ValueError("no certificate in PEM that can be read") from error
 
@@ -88,8 +91,8 @@ def load_public_key(text: str) -> PublicKeyTypes:
 
     Header lines and other blocks are skipped, because stored configurations may have them.
     """
-    begin = _PUBLIC_KEY_BEGIN.search(text)
-    body, end, _ = text[begin.end() :].partition("-----END ") if begin else ("", "", "")
+    begin_marker = _PUBLIC_KEY_BEGIN.search(text)
+    body, end, _ = text[begin_marker.end() :].partition("-----END ") if begin_marker else ("", "", "")
     if not end:
         raise ValueError("no public key in PEM")
     der = decode_base64("".join(word for line in body.splitlines() if ":" not in line for word in line.split()))
@@ -150,7 +153,7 @@ def load_certificate_files(context: ssl.SSLContext, certificate: str | Path, key
     Raises OSError, or ValueError for an encrypted key: OpenSSL would otherwise prompt on the server's terminal.
     """
     with _open_pem(certificate) as certificate_path, _open_pem(key) as key_path:
-        context.load_cert_chain(certificate_path, key_path, password=_refuse_password)
+        context.load_cert_chain(certificate_path, key_path, password=_reject_password)
 
 
 @contextmanager
@@ -169,7 +172,7 @@ def _normalize_line_endings(content: bytes) -> bytes:
     return _LONE_CR.sub(b"\n", content)
 
 
-def _refuse_password() -> str:
+def _reject_password() -> str:
     raise ValueError("the key is encrypted, and the server cannot prompt for its passphrase")
 
 

@@ -33,13 +33,13 @@ def png(text: str, pixels: int) -> bytes:
         raise QRImpossible(f"an image of this code has between {size} and {PIXELS_MAX} pixels a side")
     scale = pixels // size
     before = (pixels - len(rows) * scale) // 2
-    blank = bytes(1 + (pixels + 7) // 8)  # each scanline starts with its filter type, 0
-    lines = [blank] * before
+    blank_scanline = bytes(1 + (pixels + 7) // 8)  # each scanline starts with its filter type, 0
+    lines = [blank_scanline] * before
     for row in rows:
-        dark = "".join("1" * scale if module else "0" * scale for module in row)
-        bits = ("0" * before + dark).ljust(8 * (len(blank) - 1), "0")
-        lines += [b"\0" + int(bits, 2).to_bytes(len(blank) - 1, "big")] * scale
-    lines += [blank] * (pixels - len(lines))
+        row_bits = "".join("1" * scale if module else "0" * scale for module in row)
+        bits = ("0" * before + row_bits).ljust(8 * (len(blank_scanline) - 1), "0")
+        lines += [b"\0" + int(bits, 2).to_bytes(len(blank_scanline) - 1, "big")] * scale
+    lines += [blank_scanline] * (pixels - len(lines))
     # One bit per pixel, with a palette in which 0 is light.
     header = struct.pack(">IIBBBBB", pixels, pixels, 1, 3, 0, 0, 0)
     chunks = (

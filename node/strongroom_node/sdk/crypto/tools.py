@@ -66,8 +66,8 @@ async def random(_engine: Engine, request: Request) -> Response:
 
 async def generate_random_from_url(engine: Engine, request: Request) -> Response:
     """Generate random bytes for a URL that names either the source or the number of bytes."""
-    named = request.fields.pop("source_or_bytes")
-    request.fields["source" if named in _SOURCES else "urlbytes"] = named
+    url_value = request.fields.pop("source_or_bytes")
+    request.fields["source" if url_value in _SOURCES else "urlbytes"] = url_value
     return await random(engine, request)
 
 

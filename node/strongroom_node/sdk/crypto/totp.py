@@ -63,8 +63,10 @@ class TOTP(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         A code is valid only once (RFC 6238, section 5.2): the caller must record these periods and reject their reuse.
         """
         current, presented_code = self.counter(now), code.encode(errors="replace")
-        around = range(max(0, current - self.skew), current + self.skew + 1)
-        return {counter for counter in around if hmac.compare_digest(self.code(counter).encode(), presented_code)}
+        allowed_periods = range(max(0, current - self.skew), current + self.skew + 1)
+        return {
+            counter for counter in allowed_periods if hmac.compare_digest(self.code(counter).encode(), presented_code)
+        }
 
     def url(self, issuer: str, account: str) -> str:
         """Return the `otpauth://` URL that apps import, usually as a QR code."""

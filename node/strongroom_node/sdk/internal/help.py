@@ -50,9 +50,9 @@ def _format_path_help(request: Request, path: Path) -> str:
 
 def _format_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
     lines = ["", f"## {title}"] if fields else []
-    for name, declared in sorted(fields.items()):
-        kind = type(declared).__name__.lower() + (", secret" if declared.secret else "")
-        lines += ["", f"    {name} ({kind})", f"        {declared.description}"]
+    for name, declaration in sorted(fields.items()):
+        kind = type(declaration).__name__.lower() + (", secret" if declaration.secret else "")
+        lines += ["", f"    {name} ({kind})", f"        {declaration.description}"]
     return lines
 
 

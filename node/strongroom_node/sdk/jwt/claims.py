@@ -53,10 +53,10 @@ def check_registered_claims(
 def read_audiences(claims: Claims) -> list[str]:
     """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
     audiences = claims.get("aud", [])
-    listed = [audiences] if isinstance(audiences, str) else audiences
-    if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
+    audience_list = [audiences] if isinstance(audiences, str) else audiences
+    if not isinstance(audience_list, list) or not all(isinstance(name, str) for name in audience_list):
         raise build_validation_error("invalid audience (aud) claim")
-    return listed
+    return audience_list
 
 
 def _check_times(claims: Claims, leeways: Leeways, now: float) -> None:

@@ -46,7 +46,7 @@ class _Registry(JWSRegistry):
         return self.algorithms[name]
 
 
-_READING: Final = _Registry()
+_PARSING_REGISTRY: Final = _Registry()
 
 
 class SignedToken:
@@ -57,7 +57,7 @@ class SignedToken:
         if len(text) > TOKEN_CHARACTERS_MAX:
             raise BadRequest(f"error validating token: it has more than {TOKEN_CHARACTERS_MAX} characters")
         try:
-            self._parts = jws.extract_compact(text.encode(), registry=_READING)
+            self._parts = jws.extract_compact(text.encode(), registry=_PARSING_REGISTRY)
             key_id = self._parts.headers().get("kid")
         except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
             raise BadRequest("error validating token: it is not a signed JWT") from None
@@ -106,10 +106,10 @@ def load_pem_key(text: str, key_id: str = "") -> Key:
 
 def parse_jwks(document: object) -> tuple[Key, ...]:
     """Return the signing keys of a JWK set (RFC 7517, section 5). Raise ValueError if the document is not one."""
-    listed = document.get("keys") if isinstance(document, Mapping) else None
-    if not isinstance(listed, list) or len(listed) > KEYS_MAX:
+    jwks = document.get("keys") if isinstance(document, Mapping) else None
+    if not isinstance(jwks, list) or len(jwks) > KEYS_MAX:
         raise ValueError("not a JWKS")
-    return tuple(key for entry in listed if (key := _import_jwk(entry)) is not None)
+    return tuple(key for entry in jwks if (key := _import_jwk(entry)) is not None)
 
 
 def _import_jwk(entry: Any) -> Key | None:

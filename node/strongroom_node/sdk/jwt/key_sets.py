@@ -41,8 +41,8 @@ async def verify_with_key_sets(
 
 async def verify_with_keys(token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
     """Return a token's claims if one of the keys verifies its signature, else None."""
-    for at in range(0, len(keys), _KEYS_PER_YIELD):
-        claims = token.verify_claims(keys[at : at + _KEYS_PER_YIELD], algorithms)
+    for start in range(0, len(keys), _KEYS_PER_YIELD):
+        claims = token.verify_claims(keys[start : start + _KEYS_PER_YIELD], algorithms)
         if claims is not None:
             return claims
         await asyncio.sleep(0)

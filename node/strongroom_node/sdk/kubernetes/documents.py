@@ -69,10 +69,10 @@ def _normalize_value(value: Any, kind: inspect.Type) -> Any:
         case inspect.UnionType(types=(first, *_)), _:
             return _normalize_value(value, first)
         case inspect.StructType(fields=fields), dict():
-            declared = {field.encode_name.lower(): field for field in fields}
+            fields_by_name = {field.encode_name.lower(): field for field in fields}
             normalized = {}
             for name, item in value.items():
-                field = declared.get(str(name).lower())
+                field = fields_by_name.get(str(name).lower())
                 if field is None:
                     normalized[str(name)] = item
                 elif item is not None:

@@ -12,7 +12,7 @@ from strongroom_node.sdk.kubernetes.documents import decode_document
 
 SELECTOR_CHARACTERS_MAX: Final = 4096
 
-_OF_SETS: Final = frozenset({"In", "NotIn"})  # codespell:ignore notin
+_SET_OPERATORS: Final = frozenset({"In", "NotIn"})  # codespell:ignore notin
 
 
 class LabelRequirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -24,13 +24,13 @@ class LabelRequirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def __post_init__(self) -> None:
         """Require values for set operators, and reject them for the other operators."""
-        if bool(self.values) != (self.operator in _OF_SETS):
+        if bool(self.values) != (self.operator in _SET_OPERATORS):
             raise ValueError(f"invalid values for the operator {self.operator}")
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the labels meet the requirement. A missing label is not in any set of values."""
         value = labels.get(self.key)
-        if self.operator in _OF_SETS:
+        if self.operator in _SET_OPERATORS:
             return (value in self.values) == (self.operator == "In")
         return (value is not None) == (self.operator == "Exists")
 
@@ -43,8 +43,8 @@ class LabelSelector(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ren
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether an object with these labels matches the selector."""
-        same = all(labels.get(key) == value for key, value in self.match_labels.items())
-        return same and all(requirement.matches(labels) for requirement in self.match_expressions)
+        labels_match = all(labels.get(key) == value for key, value in self.match_labels.items())
+        return labels_match and all(requirement.matches(labels) for requirement in self.match_expressions)
 
 
 def parse_selector(text: str) -> LabelSelector:

@@ -58,11 +58,11 @@ def span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
 def elements(content: bytes) -> list[tuple[int, bytes]]:
     """Return the tag and content of each element in a sequence. Raises BERInvalid."""
     decoded_elements: list[tuple[int, bytes]] = []
-    at = 0
-    while at < len(content):
-        where = span(content, at)
+    offset = 0
+    while offset < len(content):
+        where = span(content, offset)
         if where is None or where[1] > len(content):
             raise BERInvalid("an element extends beyond its parent")
-        decoded_elements.append((content[at], content[where[0] : where[1]]))
-        at = where[1]
+        decoded_elements.append((content[offset], content[where[0] : where[1]]))
+        offset = where[1]
     return decoded_elements

@@ -28,14 +28,21 @@ MESSAGE_BYTES_MAX: Final = 1 << 20
 ENTRIES_MAX: Final = 10_000
 """Maximum entries of one search. Active Directory limits a user to 1015 groups."""
 
-_ANYTHING: Final = element(0x87, b"objectClass")
+_ANY_ENTRY_FILTER: Final = element(0x87, b"objectClass")
 _START_TLS: Final = b"1.3.6.1.4.1.1466.20037"
-_NEW_PASSWORD: Final = b"1.3.6.1.4.1.4203.1.11.1"
-_PAGES: Final = b"1.2.840.113556.1.4.319"
+_PASSWORD_MODIFY: Final = b"1.3.6.1.4.1.4203.1.11.1"
+_PAGED_RESULTS: Final = b"1.2.840.113556.1.4.319"
 
 _BIND, _UNBIND, _SEARCH, _MODIFY, _EXTENDED = 0x60, b"\x42\x00", 0x63, 0x66, 0x77
-_BOUND, _ENTRY, _SEARCHED, _REFERENCE, _MODIFIED, _EXTENDED_RESPONSE = 0x61, 0x64, 0x65, 0x73, 0x67, 0x78
-_ADD, _ADDED, _DELETE, _DELETED = 0x68, 0x69, 0x4A, 0x6B
+_BIND_RESPONSE, _ENTRY, _SEARCH_DONE, _REFERENCE, _MODIFY_RESPONSE, _EXTENDED_RESPONSE = (
+    0x61,
+    0x64,
+    0x65,
+    0x73,
+    0x67,
+    0x78,
+)
+_ADD, _ADD_RESPONSE, _DELETE, _DELETE_RESPONSE = 0x68, 0x69, 0x4A, 0x6B
 _CONTROLS: Final = 0xA0
 
 
@@ -112,28 +119,28 @@ class Entry:
         return [value.decode("utf-8", "replace") for value in self.attributes.get(name.lower(), [])]
 
 
-class _Wire(asyncio.Protocol):
+class _MessageProtocol(asyncio.Protocol):
     """Splits the incoming byte stream into LDAP messages."""
 
     def __init__(self) -> None:
         self.buffer = bytearray()
-        self.is_gone = False
-        self._news = asyncio.Event()
+        self.is_closed = False
+        self._received_event = asyncio.Event()
 
     def data_received(self, data: bytes) -> None:
         self.buffer += data
-        self._news.set()
+        self._received_event.set()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
-        self.is_gone = True
-        self._news.set()
+        self.is_closed = True
+        self._received_event.set()
 
-    def require_silence(self) -> None:
+    def require_no_pending_data(self) -> None:
         """Raise DirectoryFailed if data follows the StartTLS response: it would be mistaken for TLS-protected data."""
         if self.buffer:
             raise DirectoryFailed("the directory sent more than its consent to TLS")
 
-    async def message(self) -> bytes:
+    async def read_message(self) -> bytes:
         """Return the content of the next message. Raises DirectoryDisconnected or BERInvalid."""
         while True:
             where = span(self.buffer)
@@ -143,19 +150,19 @@ class _Wire(asyncio.Protocol):
                 content = bytes(self.buffer[where[0] : where[1]])
                 del self.buffer[: where[1]]
                 return content
-            if self.is_gone:
+            if self.is_closed:
                 raise DirectoryDisconnected("the directory closed the connection")
-            self._news.clear()
-            await self._news.wait()
+            self._received_event.clear()
+            await self._received_event.wait()
 
 
 class Connection:
     """An open connection. Close it after a failure, or a late response would be mistaken for the next one."""
 
-    def __init__(self, transport: Any, wire: _Wire, seconds: float) -> None:
+    def __init__(self, transport: Any, wire: _MessageProtocol, seconds: float) -> None:
         """Wrap a transport. `seconds` is the timeout of each response; 0 means no timeout."""
         self._transport = transport
-        self._wire = wire
+        self._protocol = wire
         self._seconds = seconds
         self._number = 0
 
@@ -167,14 +174,14 @@ class Connection:
         loop = asyncio.get_running_loop()
         name = host if tls is not None and not starts_tls else None
         transport, wire = await loop.create_connection(
-            _Wire, host, port, ssl=None if starts_tls else tls, server_hostname=name
+            _MessageProtocol, host, port, ssl=None if starts_tls else tls, server_hostname=name
         )
         connection = cls(transport, wire, seconds)
         if tls is None or not starts_tls:
             return connection
         try:
             await connection._send_extended_request(_START_TLS)
-            wire.require_silence()
+            wire.require_no_pending_data()
             connection._transport = await loop.start_tls(transport, wire, tls, server_hostname=host)
         except BaseException:
             transport.abort()
@@ -184,7 +191,7 @@ class Connection:
     @property
     def is_open(self) -> bool:
         """Return False once the server has closed the connection or sent unsolicited data."""
-        return not self._wire.is_gone and not self._wire.buffer
+        return not self._protocol.is_closed and not self._protocol.buffer
 
     def close(self) -> None:
         """Send an unbind request and close the connection without waiting."""
@@ -225,31 +232,39 @@ class Connection:
     async def modify(self, dn: str, modifications: Sequence[Modification]) -> None:
         """Apply all modifications to an entry, or none. Raises DirectoryErrorResult."""
         changes = (
-            element(SEQUENCE, integer(each.operation, ENUMERATED), _encode_attribute(each.attribute, each.values))
-            for each in modifications
+            element(
+                SEQUENCE,
+                integer(modification.operation, ENUMERATED),
+                _encode_attribute(modification.attribute, modification.values),
+            )
+            for modification in modifications
         )
         request = element(_MODIFY, element(OCTETS, dn.encode()), element(SEQUENCE, *changes))
-        await self._send_and_confirm(request, _MODIFIED)
+        await self._send_and_confirm(request, _MODIFY_RESPONSE)
 
     async def add(self, dn: str, attributes: Mapping[str, Sequence[bytes]]) -> None:
         """Create an entry. Raises DirectoryErrorResult."""
         encoded = (_encode_attribute(name, values) for name, values in attributes.items())
-        await self._send_and_confirm(element(_ADD, element(OCTETS, dn.encode()), element(SEQUENCE, *encoded)), _ADDED)
+        await self._send_and_confirm(
+            element(_ADD, element(OCTETS, dn.encode()), element(SEQUENCE, *encoded)), _ADD_RESPONSE
+        )
 
     async def delete(self, dn: str) -> None:
         """Delete an entry that has no children. Raises DirectoryErrorResult."""
-        await self._send_and_confirm(element(_DELETE, dn.encode()), _DELETED)
+        await self._send_and_confirm(element(_DELETE, dn.encode()), _DELETE_RESPONSE)
 
     async def set_password(self, dn: str, password: str) -> None:
         """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryErrorResult."""
         await self._send_extended_request(
-            _NEW_PASSWORD, element(SEQUENCE, element(0x80, dn.encode()), element(0x82, password.encode()))
+            _PASSWORD_MODIFY, element(SEQUENCE, element(0x80, dn.encode()), element(0x82, password.encode()))
         )
 
     # --- messages
 
     async def _send_bind(self, name: bytes, password: bytes) -> None:
-        await self._send_and_confirm(element(_BIND, integer(3), element(OCTETS, name), element(0x80, password)), _BOUND)
+        await self._send_and_confirm(
+            element(_BIND, integer(3), element(OCTETS, name), element(0x80, password)), _BIND_RESPONSE
+        )
 
     async def _send_extended_request(self, name: bytes, value: bytes | None = None) -> None:
         parts = [element(0x80, name)] if value is None else [element(0x80, name), element(0x81, value)]
@@ -271,7 +286,7 @@ class Connection:
         control = b""
         if query.page_size:
             value = element(SEQUENCE, integer(query.page_size), element(OCTETS, cookie))
-            control = element(_CONTROLS, element(SEQUENCE, element(OCTETS, _PAGES), element(OCTETS, value)))
+            control = element(_CONTROLS, element(SEQUENCE, element(OCTETS, _PAGED_RESULTS), element(OCTETS, value)))
         self._send(request, control)
         async with _guard_response(self._seconds):
             while True:
@@ -280,7 +295,7 @@ class Connection:
                     result_entries.append(_parse_entry(content))
                     if len(result_entries) > ENTRIES_MAX:
                         raise DirectoryFailed(f"a search found more than {ENTRIES_MAX} entries")
-                elif tag == _SEARCHED:
+                elif tag == _SEARCH_DONE:
                     _check_result(content)
                     return _parse_page_cookie(controls)
                 elif tag != _REFERENCE:
@@ -290,14 +305,14 @@ class Connection:
         """Fetch an attribute's remaining values from index `start` by range retrieval (MS-ADTS, 3.1.1.3.1.3.3)."""
         while start:
             result_entries: list[Entry] = []
-            range_query = Search(entry.dn, _ANYTHING, [f"{name};range={start}-*"], Scope.BASE)
+            range_query = Search(entry.dn, _ANY_ENTRY_FILTER, [f"{name};range={start}-*"], Scope.BASE)
             await self._search_page(range_query, b"", result_entries)
             part = result_entries[0] if result_entries else Entry(entry.dn, {})
             entry.attributes[name].extend(part.attributes.get(name, []))
             if len(entry.attributes[name]) > ENTRIES_MAX:
                 raise DirectoryFailed(f"an attribute has more than {ENTRIES_MAX} values")
-            following = part.more.get(name, 0)
-            start = following if following > start else 0
+            next_start = part.more.get(name, 0)
+            start = next_start if next_start > start else 0
 
     async def _send_and_confirm(self, request: bytes, response_tag: int) -> None:
         self._send(request)
@@ -313,10 +328,10 @@ class Connection:
 
     async def _receive_response(self) -> tuple[int, bytes, bytes]:
         """Return the tag, content and controls of the next response to the latest request."""
-        (_, number), (tag, content), *more = elements(await self._wire.message())
+        (_, number), (tag, content), *optional_elements = elements(await self._protocol.read_message())
         if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
             raise DirectoryDisconnected("the directory closed the connection")
-        return tag, content, more[0][1] if more else b""
+        return tag, content, optional_elements[0][1] if optional_elements else b""
 
 
 @asynccontextmanager
@@ -333,39 +348,41 @@ async def _guard_response(seconds: float) -> AsyncIterator[None]:
 
 def _check_result(result: bytes) -> None:
     """Raise DirectoryErrorResult unless the result code is success."""
-    (kind, code), *rest = elements(result)
+    (kind, code), *details = elements(result)
     if kind != ENUMERATED or not code:
         raise ValueError
     if any(code):
-        diagnostic = rest[1][1] if len(rest) > 1 else b""
+        diagnostic = details[1][1] if len(details) > 1 else b""
         raise DirectoryErrorResult(int.from_bytes(code), diagnostic.decode("utf-8", "replace"))
 
 
 def _encode_attribute(name: str, values: Sequence[bytes]) -> bytes:
-    return element(SEQUENCE, element(OCTETS, name.encode()), element(SET, *(element(OCTETS, each) for each in values)))
+    return element(
+        SEQUENCE, element(OCTETS, name.encode()), element(SET, *(element(OCTETS, value) for value in values))
+    )
 
 
 def _parse_entry(content: bytes) -> Entry:
     (_, dn), (_, attributes) = elements(content)
     values_by_attribute: dict[str, list[bytes]] = {}
-    more: dict[str, int] = {}
+    next_indexes: dict[str, int] = {}
     for _, attribute in elements(attributes):
-        (_, described), (_, values) = elements(attribute)
-        name, _, last = described.decode("ascii").lower().partition(";range=")
+        (_, description), (_, values) = elements(attribute)
+        name, _, last = description.decode("ascii").lower().partition(";range=")
         attribute_values = [value for _, value in elements(values)]
         if (
             attribute_values or name not in values_by_attribute
         ):  # next to a range, Active Directory also lists the attribute without values
             values_by_attribute[name] = attribute_values
         if last and not last.endswith("-*"):
-            more[name] = int(last.partition("-")[2]) + 1
-    return Entry(dn.decode("utf-8", "replace"), values_by_attribute, more)
+            next_indexes[name] = int(last.partition("-")[2]) + 1
+    return Entry(dn.decode("utf-8", "replace"), values_by_attribute, next_indexes)
 
 
 def _parse_page_cookie(controls: bytes) -> bytes:
     for _, control in elements(controls):
         (_, name), *_, (_, value) = elements(control)
-        if name == _PAGES:
+        if name == _PAGED_RESULTS:
             ((_, page),) = elements(value)
             return elements(page)[1][1]
     return b""

@@ -33,7 +33,10 @@ class FilterInvalid(ValueError):
 
 def escape(value: str) -> str:
     """Escape a value so that it is literal anywhere in a filter or a distinguished name (RFC 4514 and 4515)."""
-    return "".join(chr(byte) if byte in _PLAIN else f"\\{byte:02x}" for byte in value.encode("utf-8", "replace"))
+    return "".join(
+        chr(decode_escape) if decode_escape in _PLAIN else f"\\{decode_escape:02x}"
+        for decode_escape in value.encode("utf-8", "replace")
+    )
 
 
 def fill(template: str, values: Mapping[str, str]) -> str:
@@ -67,35 +70,35 @@ def encode(text: str) -> bytes:
     return encoded_filter
 
 
-def _parse_filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
+def _parse_filter(text: str, offset: int, depth: int) -> tuple[bytes, int]:
     """Parse the filter that starts at an offset, and return its encoding and its end offset."""
     if depth > DEPTH_MAX:
         raise FilterInvalid(f"the search filter exceeds {DEPTH_MAX} levels of nesting")
-    if not text.startswith("(", at):
+    if not text.startswith("(", offset):
         raise FilterInvalid("a search filter must start with a parenthesis")
-    at += 1
-    kind = text[at : at + 1]
+    offset += 1
+    kind = text[offset : offset + 1]
     if kind == "!":
-        encoded, at = _parse_filter(text, at + 1, depth + 1)
+        encoded, offset = _parse_filter(text, offset + 1, depth + 1)
         encoded = element(_NOT, encoded)
     elif kind in _SETS:
         parts: list[bytes] = []
-        at += 1
-        while text.startswith("(", at):
-            part, at = _parse_filter(text, at, depth + 1)
+        offset += 1
+        while text.startswith("(", offset):
+            part, offset = _parse_filter(text, offset, depth + 1)
             parts.append(part)
         encoded = element(_SETS[kind], *parts)
     else:
-        encoded, at = _parse_item(text, at)
-    if not text.startswith(")", at):
+        encoded, offset = _parse_item(text, offset)
+    if not text.startswith(")", offset):
         raise FilterInvalid("a parenthesis of the search filter is not closed")
-    return encoded, at + 1
+    return encoded, offset + 1
 
 
-def _parse_item(text: str, at: int) -> tuple[bytes, int]:
-    match = _ITEM.match(text, at)
+def _parse_item(text: str, offset: int) -> tuple[bytes, int]:
+    match = _ITEM.match(text, offset)
     if match is None:
-        return _parse_extensible_match(text, at)
+        return _parse_extensible_match(text, offset)
     name, comparison, value = element(OCTETS, match[1].encode()), match[2], match[3]
     if comparison != "=" or "*" not in value:
         return element(_COMPARISONS[comparison], name, element(OCTETS, _unescape_value(value))), match.end()
@@ -107,9 +110,9 @@ def _parse_item(text: str, at: int) -> tuple[bytes, int]:
     return element(_SUBSTRINGS, name, element(SEQUENCE, *substrings)), match.end()
 
 
-def _parse_extensible_match(text: str, at: int) -> tuple[bytes, int]:
+def _parse_extensible_match(text: str, offset: int) -> tuple[bytes, int]:
     """Parse an extensible match, such as `(memberOf:1.2.840.113556.1.4.1941:=cn=...)`."""
-    match = _RULE.match(text, at)
+    match = _RULE.match(text, offset)
     if match is None or not (match[1] or match[3]):
         raise FilterInvalid("a part of the search filter compares nothing")
     encoded_elements = [element(0x81, match[3].encode())] if match[3] else []
@@ -123,9 +126,9 @@ def _parse_extensible_match(text: str, at: int) -> tuple[bytes, int]:
 
 def _unescape_value(value: str) -> bytes:
 
-    def byte(escaped: re.Match[bytes]) -> bytes:
+    def decode_escape(escaped: re.Match[bytes]) -> bytes:
         if escaped[1] is None:
             raise FilterInvalid("a backslash in a search filter must be followed by two hexadecimal digits")
         return bytes.fromhex(escaped[1].decode())
 
-    return _ESCAPE.sub(byte, value.encode("utf-8", "replace"))
+    return _ESCAPE.sub(decode_escape, value.encode("utf-8", "replace"))

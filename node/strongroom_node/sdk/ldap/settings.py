@@ -112,10 +112,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def describe(self) -> dict[str, Any]:
         """Return the settings for a read response, without passwords and keys."""
-        shown = {name: getattr(self, name) for name in self.__struct_fields__ if name not in _SECRETS}
+        data = {name: getattr(self, name) for name in self.__struct_fields__ if name not in _SECRETS}
         if self.groupfilter == NO_GROUPS_FILTER:
-            shown["groupfilter"] = ""
-        return {name: int(value) if isinstance(value, float) else value for name, value in shown.items()}
+            data["groupfilter"] = ""
+        return {name: int(value) if isinstance(value, float) else value for name, value in data.items()}
 
     def addresses(self) -> list[Address]:
         """Return the servers in the order in which to try them. Raises ValueError."""

@@ -30,17 +30,17 @@ class NamedPath(NamedTuple):
 
 def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
     """Return the paths that contain such a name, keyed by `id(path)` for a fast lookup on every request."""
-    return {id(path): named for path in paths if (named := _find_name(path)) is not None}
+    return {id(path): named_path for path in paths if (named_path := _find_name(path)) is not None}
 
 
 def _find_name(path: Path) -> NamedPath | None:
     for match in _PLACEHOLDER.finditer(path.pattern):
-        declared = path.fields.get(match[1])
-        if declared is None or (declared.fold is Field.fold and not declared.has_slash):
+        declaration = path.fields.get(match[1])
+        if declaration is None or (declaration.fold is Field.fold and not declaration.has_slash):
             continue
         first = path.pattern.count("/", 0, match.start())
-        fold = None if declared.fold is Field.fold else declared.fold
-        return NamedPath(path, match[1], Spelling(first, None if match[2] else first + 1, fold, declared.has_slash))
+        fold = None if declaration.fold is Field.fold else declaration.fold
+        return NamedPath(path, match[1], Spelling(first, None if match[2] else first + 1, fold, declaration.has_slash))
     return None
 
 

@@ -45,8 +45,8 @@ class Spelling(NamedTuple):
             return path
         if self.fold is not None:
             parts[self.first : self.last] = map(self.fold, parts[self.first : self.last])
-        one = "/".join(parts)
-        return one + "/" if self.has_slash and not one.endswith(("/", "*")) else one
+        canonical_path = "/".join(parts)
+        return canonical_path + "/" if self.has_slash and not canonical_path.endswith(("/", "*")) else canonical_path
 
 
 keep_released_names(__name__, folded="fold_name")

@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import UnsupportedPath
 
 NAME_CHARACTERS_MAX: Final = 256
 _NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
-_PASSED_OVER: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f\ufffc]")
+_IGNORED_CHARACTERS: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f\ufffc]")
 """Printable characters that directories ignore when they compare names (RFC 4518, section 2.2)."""
 
 _SHARP_S_MAX: Final = 3
@@ -59,9 +59,9 @@ def fold_case(username: str) -> str:
 
 def list_equivalent_spellings(username: str) -> tuple[str, ...]:
     """List lower-case spellings with the same folded form: the typed one, the folded one, then those with `ß`."""
-    first, *rest = fold_case(username).split("ss", _SHARP_S_MAX)
+    first, *segments = fold_case(username).split("ss", _SHARP_S_MAX)
     spellings = [first]
-    for part in rest:
+    for part in segments:
         spellings = [start + letters + part for start in spellings for letters in ("ss", "ß")]
     return tuple(dict.fromkeys((lower_case(username), *spellings)))
 
@@ -71,7 +71,7 @@ def list_legacy_spellings(username: str) -> tuple[str, ...]:
 
     Identity uses plain lowercasing, which gives a sigma at the end of a word its final form.
     """
-    return tuple(each for each in (username, username.upper()) if lower_case(each) == lower_case(username))
+    return tuple(spelling for spelling in (username, username.upper()) if lower_case(spelling) == lower_case(username))
 
 
 def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str]:
@@ -80,13 +80,15 @@ def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> l
     Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `next_after` lists the next stored key, so that
     only prefixes of stored names are explored.
     """
-    first, *rest = key.replace("%CF%82", "%CF%83").split("%CF%83")
+    first, *segments = key.replace("%CF%82", "%CF%83").split("%CF%83")
     stored_spellings = [first]
-    for part in rest:
-        begun = [
-            each for each in stored_spellings if any(stored_name.startswith(each) for stored_name in next_after(each))
+    for part in segments:
+        stored_prefixes = [
+            spelling
+            for spelling in stored_spellings
+            if any(stored_name.startswith(spelling) for stored_name in next_after(spelling))
         ]
-        stored_spellings = [each + sigma + part for each in begun for sigma in ("%CF%82", "%CF%83")]
+        stored_spellings = [spelling + sigma + part for spelling in stored_prefixes for sigma in ("%CF%82", "%CF%83")]
     return list(dict.fromkeys((key, *stored_spellings)))
 
 
@@ -96,7 +98,9 @@ def is_plain(username: str) -> bool:
     Directories treat ` ann`, `ann ` and full-width letters as `ann`. Here each would be a different user, with a
     separate entity, MFA enrollment and count of failed logins.
     """
-    if not (0 < len(username) <= NAME_CHARACTERS_MAX and username.isprintable()) or _PASSED_OVER.search(username):
+    if not (0 < len(username) <= NAME_CHARACTERS_MAX and username.isprintable()) or _IGNORED_CHARACTERS.search(
+        username
+    ):
         return False
     return " ".join(username.split()) == unicodedata.normalize("NFKC", username)
 

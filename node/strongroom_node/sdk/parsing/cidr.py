@@ -48,14 +48,14 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
         try:
             block = ip_interface(_ZONE.sub("", text.strip()))
         except ValueError as error:
-            shown = text[:64]
+            excerpt = text[:64]
             raise BadRequest(
-                f'error parsing address "{shown}": Unable to convert "{shown}" to an IPv4 or IPv6 address, or a UNIX '
-                "Socket"
+                f'error parsing address "{excerpt}": Unable to convert "{excerpt}" to an IPv4 or IPv6 address, or a '
+                "UNIX Socket"
             ) from error
-        mapped = block.ip.ipv4_mapped if isinstance(block, IPv6Interface) else None
-        if mapped is not None and block.network.prefixlen >= 96:  # callers' addresses are unmapped too
-            block = ip_interface(f"{mapped}/{block.network.prefixlen - 96}")
+        mapped_ipv4 = block.ip.ipv4_mapped if isinstance(block, IPv6Interface) else None
+        if mapped_ipv4 is not None and block.network.prefixlen >= 96:  # callers' addresses are unmapped too
+            block = ip_interface(f"{mapped_ipv4}/{block.network.prefixlen - 96}")
         is_single_address = block.network.prefixlen == block.max_prefixlen
         parsed_cidrs.append(str(block.ip) if is_single_address else f"{block.ip}/{block.network.prefixlen}")
     return tuple(parsed_cidrs)

@@ -43,5 +43,5 @@ def _parse_text(text: str) -> float:
 
 def format_duration(seconds: float) -> str:
     """Format a duration as Go does: "1h0m0s", "1m30s", "0s", "250ms"."""
-    whole, fraction = divmod(seconds, 1)  # a float cannot hold the nanoseconds of a long duration
-    return durations.format_duration(int(whole) * durations.SECOND + round(fraction * durations.SECOND))
+    whole_seconds, fraction = divmod(seconds, 1)  # a float cannot hold the nanoseconds of a long duration
+    return durations.format_duration(int(whole_seconds) * durations.SECOND + round(fraction * durations.SECOND))

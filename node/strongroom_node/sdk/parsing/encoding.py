@@ -5,8 +5,8 @@ from typing import Final
 
 import pybase64
 
-_STRANGE: Final = re.compile(rb"[^A-Za-z0-9+/\r\n]")
-_BREAKS: Final = str.maketrans("", "", "\r\n")
+_INVALID_CHARACTER: Final = re.compile(rb"[^A-Za-z0-9+/\r\n]")
+_LINE_BREAKS: Final = str.maketrans("", "", "\r\n")
 
 
 class Base64Invalid(ValueError):
@@ -22,10 +22,10 @@ def decode_base64(text: str) -> bytes:
         return pybase64.b64decode(text, validate=True)  # ten times as fast as binascii
     except ValueError:
         pass
-    joined = text.translate(_BREAKS)
-    if len(joined) != len(text):
+    single_line = text.translate(_LINE_BREAKS)
+    if len(single_line) != len(text):
         try:
-            return pybase64.b64decode(joined, validate=True)
+            return pybase64.b64decode(single_line, validate=True)
         except ValueError:
             pass
     raise Base64Invalid(f"illegal base64 data at input byte {_find_invalid_offset(text)}")
@@ -51,5 +51,5 @@ def encode_base64url(raw: bytes) -> str:
 def _find_invalid_offset(text: str) -> int:
     """Return the offset of the first invalid byte or, if only padding is missing, of the incomplete group."""
     raw = text.encode(errors="surrogatepass")
-    strange = _STRANGE.search(raw)
-    return strange.start() if strange is not None else len(raw) - len(raw) % 4
+    invalid_match = _INVALID_CHARACTER.search(raw)
+    return invalid_match.start() if invalid_match is not None else len(raw) - len(raw) % 4

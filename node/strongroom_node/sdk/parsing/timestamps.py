@@ -14,10 +14,10 @@ def micros(seconds: float) -> int:
 
 def format_micros(value: int) -> str:
     """Format a timestamp as RFC 3339 in UTC, without trailing zeros: `2026-01-02T03:04:05.25Z`."""
-    seconds, rest = divmod(value, MICROSECONDS)
-    if not rest:
+    seconds, fraction = divmod(value, MICROSECONDS)
+    if not fraction:
         return _format_seconds(seconds) + "Z"
-    return f"{_format_seconds(seconds)}.{str(rest).zfill(6).rstrip('0')}Z"
+    return f"{_format_seconds(seconds)}.{str(fraction).zfill(6).rstrip('0')}Z"
 
 
 @lru_cache(maxsize=1024)

@@ -41,8 +41,8 @@ class Schedule:
         latest = next(self._iterate_times(now + 1, is_reverse=True), None)  # + 1 includes the current second
         return latest is not None and now < latest.timestamp() + self.window_seconds
 
-    def _iterate_times(self, begin: float, *, is_reverse: bool) -> Iterator[datetime]:
-        return CronSim(self.line.replace("?", "*"), datetime.fromtimestamp(int(begin), UTC), reverse=is_reverse)
+    def _iterate_times(self, start: float, *, is_reverse: bool) -> Iterator[datetime]:
+        return CronSim(self.line.replace("?", "*"), datetime.fromtimestamp(int(start), UTC), reverse=is_reverse)
 
 
 def read_schedule(line: str, window_seconds: float, now: float) -> Schedule:

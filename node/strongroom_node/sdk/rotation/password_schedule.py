@@ -164,8 +164,8 @@ class RotationScheduler(Generic[R]):
         if record is None:
             engine.system.schedule(tx, self.task, name, 0)
         else:
-            at = record.rotation_times.compute_after_write(record.passwords, engine.system.now())
-            engine.system.schedule(tx, self.task, name, at, self._get_system(name, record))
+            due_time = record.rotation_times.compute_after_write(record.passwords, engine.system.now())
+            engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, record))
 
     async def replace_existing(self, engine: Engine, name: str, record: R | None) -> None:
         """Commit `put` if the record still exists: to delete it, or to revert a write whose rotation was rejected."""
@@ -186,8 +186,8 @@ class RotationScheduler(Generic[R]):
             changed = current.with_rotation_step(after)
             self._records.put(tx, key, current, changed)
             if not is_task:
-                at = changed.rotation_times.compute_after_step(after, engine.system.now())
-                engine.system.schedule(tx, self.task, name, at, self._get_system(name, changed))
+                due_time = changed.rotation_times.compute_after_step(after, engine.system.now())
+                engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, changed))
         await tx.commit()
 
     async def run_task(self, rotate: Callable[[E, str], Awaitable[object]], engine: E, name: str) -> float | None:
@@ -195,8 +195,8 @@ class RotationScheduler(Generic[R]):
         record = self._records.get(engine.view, self._get_key(name))
         if record is None:
             return None
-        if later := record.rotation_times.find_next_window(record.passwords, engine.system.now()):
-            return later
+        if window_start := record.rotation_times.find_next_window(record.passwords, engine.system.now()):
+            return window_start
         await rotate(engine, name)
         record = self._records.get(engine.view, self._get_key(name))
         return None if record is None else record.rotation_times.compute_next(engine.system.now()) or None

@@ -1,7 +1,7 @@
 """Validation of the redirect URIs to which a browser may return after a login."""
 
 from ipaddress import ip_address
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 
 def is_redirect(registered: str, asked: str) -> bool:
@@ -9,17 +9,18 @@ def is_redirect(registered: str, asked: str) -> bool:
     if registered == asked:
         return True
     try:
-        one, two = urlsplit(registered), urlsplit(asked)
-        _ = two.port
+        registered_url, requested_url = urlsplit(registered), urlsplit(asked)
+        _ = requested_url.port
     except ValueError:
         return False
-    return (
-        _is_loopback(one.hostname)
-        and "@" not in two.netloc
-        and "\\" not in two.netloc  # a browser ends the host there; `urlsplit` may find a loopback address behind it
-        and (one.scheme, one.hostname, one.path, one.query, one.fragment)
-        == (two.scheme, two.hostname, two.path, two.query, two.fragment)
-    )
+    # A browser ends the host at a backslash, whereas `urlsplit` may find a loopback address behind it.
+    if "@" in requested_url.netloc or "\\" in requested_url.netloc:
+        return False
+    return _is_loopback(registered_url.hostname) and _omit_port(registered_url) == _omit_port(requested_url)
+
+
+def _omit_port(url: SplitResult) -> tuple[str | None, ...]:
+    return url.scheme, url.hostname, url.path, url.query, url.fragment
 
 
 def _is_loopback(host: str | None) -> bool:

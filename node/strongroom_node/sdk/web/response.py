@@ -41,7 +41,9 @@ class WebResponse:
 INSIDE: Final = "a fetched document refers to a private address, which only the operator may configure"
 """The WebFailed message for a URL in a document that points into the internal network."""
 
-_TRANSLATED: Final = tuple(IPv6Network(text) for text in ("64:ff9b::/96", "64:ff9b:1::/48", "2001::/32", "2002::/16"))
+_TRANSLATED_NETWORKS: Final = tuple(
+    IPv6Network(text) for text in ("64:ff9b::/96", "64:ff9b:1::/48", "2001::/32", "2002::/16")
+)
 """Networks whose addresses are translated to IPv4 ones, which may be private (NAT64, Teredo, 6to4)."""
 
 
@@ -51,7 +53,7 @@ def is_public(address: str) -> bool:
     if isinstance(parsed_address, IPv6Address):
         if parsed_address.ipv4_mapped is not None:
             parsed_address = parsed_address.ipv4_mapped
-        elif any(parsed_address in network for network in _TRANSLATED):
+        elif any(parsed_address in network for network in _TRANSLATED_NETWORKS):
             return False
     return parsed_address.is_global and not parsed_address.is_multicast
 

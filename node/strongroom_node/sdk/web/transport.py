@@ -20,7 +20,7 @@ IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
 
 
-class _PublicNames(AbstractResolver):
+class _PublicAddressResolver(AbstractResolver):
     """Resolves names to public addresses only. aiohttp connects to what it returns, so no second lookup can differ."""
 
     def __init__(self) -> None:
@@ -52,11 +52,11 @@ async def _create_connector(url: str, named_by: str, proxy: str | None) -> aioht
     if target_url.scheme != "https" or not is_allowed:
         raise WebFailed(INSIDE)
     if proxy is None:
-        return aiohttp.TCPConnector(resolver=_PublicNames())
+        return aiohttp.TCPConnector(resolver=_PublicAddressResolver())
     # The proxy resolves the name itself. Still reject names that resolve to internal addresses here. A name that does
     # not resolve here, which is common behind a proxy, is allowed.
     with suppress(OSError):
-        await _PublicNames().resolve(target_url.host or "", target_url.port or 443)
+        await _PublicAddressResolver().resolve(target_url.host or "", target_url.port or 443)
     return None
 
 

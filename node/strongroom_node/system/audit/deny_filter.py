@@ -19,7 +19,7 @@ from strongroom_node.system.usage.query import iter_in_slices
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-_PATH_CARRIERS: Final = (
+_EMBEDDING_PREFIXES: Final = (
     "sys/internal/ui/mounts/",
     "sys/import/secret/",
     *(f"sys/leases/{action}/" for action in ("lookup", "renew", "revoke", "revoke-prefix", "revoke-force")),
@@ -52,13 +52,15 @@ class AuditFilter:
         if not allowed:
             self._request.is_allowed = False
             raise PermissionDenied(f'permission denied: the token has "deny" on {self._patterns[0]}')
-        return tuple(dict.fromkeys(get_folder(one) + "*" if one.endswith("*") else one for one in allowed))
+        return tuple(
+            dict.fromkeys(get_folder(pattern) + "*" if pattern.endswith("*") else pattern for pattern in allowed)
+        )
 
     async def select_accesses(self, accesses: list[Access]) -> list[Access]:
         """Return the entries that match the caller's patterns, and count the denied ones whether or not they match."""
         denied = await self._find_denied({access.path for access in accesses})
         self.hidden_count = sum(access.path in denied for access in accesses)
-        return [one for one in accesses if one.path not in denied and matches_any(one.path, self._patterns)]
+        return [access for access in accesses if access.path not in denied and matches_any(access.path, self._patterns)]
 
     def redact_error(self, access: Access) -> str:
         """Return the error of an entry, unless it may name a denied secret."""
@@ -68,15 +70,15 @@ class AuditFilter:
         return access.error
 
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:
-        """Return the paths that are denied, or that carry a denied path."""
-        carried = {path: self._get_carried_path(path) async for path in iter_in_slices(self._engine, paths)}
-        denied = await self._check_paths({*carried, *carried.values()})
-        return {path for path, carried_path in carried.items() if path in denied or carried_path in denied}
+        """Return the paths that are denied, or that embed a denied path."""
+        embedded_paths = {path: self._get_embedded_path(path) async for path in iter_in_slices(self._engine, paths)}
+        denied = await self._check_paths({*embedded_paths, *embedded_paths.values()})
+        return {path for path, embedded_path in embedded_paths.items() if path in denied or embedded_path in denied}
 
-    def _get_carried_path(self, path: str) -> str:
-        """Return the path that follows one of _PATH_CARRIERS, or else the path itself."""
+    def _get_embedded_path(self, path: str) -> str:
+        """Return the path that follows one of _EMBEDDING_PREFIXES, or else the path itself."""
         relative = self._engine.components.descendants.locate(path)[1]
-        prefix = next(filter(relative.startswith, _PATH_CARRIERS), "")
+        prefix = next(filter(relative.startswith, _EMBEDDING_PREFIXES), "")
         return path.removesuffix(relative) + relative.removeprefix(prefix)
 
     async def _check_paths(self, paths: Iterable[str]) -> set[str]:
@@ -87,11 +89,11 @@ class AuditFilter:
             namespace_id, relative = descendants.locate(path)
             by_namespace.setdefault(namespace_id, {})[path] = relative
         denied: set[str] = set()
-        for namespace_id, relatives in by_namespace.items():
-            denied.update(relatives)  # fail closed if the namespace is deleted during the request
+        for namespace_id, relative_paths in by_namespace.items():
+            denied.update(relative_paths)  # fail closed if the namespace is deleted during the request
             with suppress(NotFound), descendants.keep_open(namespace_id) as components:
                 path_filter = PathFilter(components, (await load_caller(components, self._request)).acl)
-                async for path, relative in iter_in_slices(engine, relatives.items()):
+                async for path, relative in iter_in_slices(engine, relative_paths.items()):
                     if not path_filter.is_denied(relative):
                         denied.remove(path)
             await engine.scans.wait_for_turn()

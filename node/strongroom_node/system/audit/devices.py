@@ -23,7 +23,8 @@ OPTION_CHARACTERS_MAX = 4096
 async def list_devices(engine: "SystemEngine", _request: Request) -> Response:
     """List the enabled audit devices."""
     return Response(
-        data={path: _describe_device(device) for path, device in engine.core.auditing.table.all().items()}, flat=True
+        data={path: _describe_device(device) for path, device in engine.core.audit_manager.table.all().items()},
+        flat=True,
     )
 
 
@@ -39,12 +40,12 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
         options,
         local=bool(request.get("local", False)),
     )
-    await engine.core.auditing.enable(device)
+    await engine.core.audit_manager.enable(device)
 
 
 async def disable_device(engine: "SystemEngine", request: Request) -> None:
     """Disable an audit device, even a failed one. An unknown path is not an error."""
-    await engine.core.auditing.disable(_parse_device_path(request))
+    await engine.core.audit_manager.disable(_parse_device_path(request))
 
 
 async def hash_input(engine: "SystemEngine", request: Request) -> Response:
@@ -60,13 +61,13 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
 
 async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the audit hash chains with their latest anchors."""
-    chains = engine.core.auditing.anchors.list_chains()
+    chains = engine.core.audit_manager.anchors.list_chains()
     return listing(list(chains), {chain: _describe_anchor(anchor) for chain, anchor in chains.items()})
 
 
 async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the anchors of one chain: the latest of each day."""
-    links = engine.core.auditing.anchors.list_anchors(request.get("chain"))
+    links = engine.core.audit_manager.anchors.list_anchors(request.get("chain"))
     return Response(data={"links": [_describe_anchor(anchor) for anchor in links]}) if links else None
 
 

@@ -77,10 +77,10 @@ async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse
 
 
 async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
-    device = core.auditing.table.all().get(query.device)
+    device = core.audit_manager.table.all().get(query.device)
     if device is None:
         return SearchResult(error="the device is not enabled on this node")
-    return await core.components.long_work.run(search_device, device, core.auditing.rules.folders, query)
+    return await core.components.long_work_pool.run(search_device, device, core.audit_manager.rules.directories, query)
 
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
@@ -173,7 +173,7 @@ def _parse_time(request: Request, name: str) -> float:
 
 def _select_device(engine: "SystemEngine", request: Request) -> str:
     devices = sorted(
-        path for path, device in engine.core.auditing.table.all().items() if get_searchable_file_path(device)
+        path for path, device in engine.core.audit_manager.table.all().items() if get_searchable_file_path(device)
     )
     if not devices:
         raise BadRequest("no audit device writes to a file; enable one with: audit enable file file_path=PATH")

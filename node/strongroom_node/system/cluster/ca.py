@@ -17,18 +17,20 @@ if TYPE_CHECKING:
 async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
     """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
     cluster = require_raft_cluster(engine)
-    authorities = cluster.ca_store.all
-    latest = authorities[-1].name
+    cas = cluster.ca_store.all
+    latest = cas[-1].name
     descriptions = [
         {
-            "name": each.name,
-            "made": format_micros(micros(each.created_at)),
-            "signs": each is find_signing_ca(authorities),
+            "name": ca.name,
+            "made": format_micros(micros(ca.created_at)),
+            "signs": ca is find_signing_ca(cas),
         }
-        for each in authorities
+        for ca in cas
     ]
-    waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).issuing_ca != latest]
-    return Response(data={"authorities": descriptions, "waiting_for": waiting})
+    pending_members = [
+        name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).issuing_ca != latest
+    ]
+    return Response(data={"authorities": descriptions, "waiting_for": pending_members})
 
 
 async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:

@@ -73,10 +73,10 @@ async def verify_join_answer(engine: "SystemEngine", request: Request) -> Respon
         bool(request.get("non_voter")),
         int(request.get("format", OLDEST_FORMAT)),
     )
-    challenged, proof = str(request.get("challenge", "")), str(request.get("answer", ""))
-    if not challenged or not proof:
+    challenge, proof = str(request.get("challenge", "")), str(request.get("answer", ""))
+    if not challenge or not proof:
         raise BadRequest("no answer provided")
-    return Response(data=await require_raft_cluster(engine).admission.admit_node(candidate, challenged, proof))
+    return Response(data=await require_raft_cluster(engine).admission.admit_node(candidate, challenge, proof))
 
 
 async def read_autopilot_config(engine: "SystemEngine", _request: Request) -> Response:

@@ -198,8 +198,8 @@ def _load_cas(file: str, directory: str) -> str:
         paths = [*([FilePath(file)] if file else []), *(sorted(FilePath(directory).iterdir()) if directory else [])]
         blocks: dict[str, None] = {}
         for path in filter(FilePath.is_file, paths):
-            with path.open("rb") as opened:
-                blocks |= dict.fromkeys(_CERTIFICATE.findall(opened.read(16 * CA_BYTES_MAX).decode("latin-1")))
+            with path.open("rb") as stream:
+                blocks |= dict.fromkeys(_CERTIFICATE.findall(stream.read(16 * CA_BYTES_MAX).decode("latin-1")))
         pem = "\n".join(blocks)
         if not pem or len(pem) > CA_BYTES_MAX:
             raise BadRequest("ca_file or ca_path must hold PEM certificates on the active node, at most 48 KiB of them")

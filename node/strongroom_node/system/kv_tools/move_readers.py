@@ -76,7 +76,9 @@ async def compare_readers(
         await engine.scans.run_steps(compare())
     if count > COMPARISONS_MAX:
         return None
-    changes = [{"name": one.name, "gains": one.gains, "losses": 0 if is_copy else one.losses} for one in readers]
+    changes = [
+        {"name": reader.name, "gains": reader.gains, "losses": 0 if is_copy else reader.losses} for reader in readers
+    ]
     return [change for change in changes if change["gains"] or change["losses"]]
 
 

@@ -113,8 +113,8 @@ class _Search:
                 visibility = secret_filter.check(name)
                 if visibility is Visibility.HIDDEN:
                     continue
-                folded = (mount.path + name).casefold()
-                is_match = all(map(folded.__contains__, words)) and _matches_patterns(folded, patterns)
+                folded_path = (mount.path + name).casefold()
+                is_match = all(map(folded_path.__contains__, words)) and _matches_patterns(folded_path, patterns)
                 if is_match and (result := self._describe(mount, view, name, visibility)):
                     if len(self.results) == self._limit:
                         self._is_full = True

@@ -161,10 +161,10 @@ class FolderUndo:
         after = "" if start is None else start.name
         if self._time is not None and (start is None or start.needs_trash):
             # Each plan reads its trash entry again, so saved keys cannot be stale.
-            if (saved := self._scans.take_index(self._caller.request.get("after", ""))) is None:
+            if (saved_keys := self._scans.take_index(self._caller.request.get("after", ""))) is None:
                 yield from self._scan_trash(self._time, after)
             else:
-                self._trash_keys.update(saved)
+                self._trash_keys.update(saved_keys)
         archived = self.archive.names[bisect_right(self.archive.names, after) :]
         for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived)):
             yield

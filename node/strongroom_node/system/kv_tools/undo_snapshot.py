@@ -74,9 +74,9 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
         undo, mount = FolderUndo(components, engine.scans, caller, location, time), location.engine.mount
         query = ExportQuery(mount.uuid, mount.path, location.name, components.namespace.path)
         export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
-        verdict = await archives.verifier.verify_upload(upload, export)
-        if verdict.result != GOOD:
-            raise BadRequest(f"cannot use the snapshot ({verdict.reason}): {verdict.error}")
+        verification = await archives.verifier.verify_upload(upload, export)
+        if verification.result != GOOD:
+            raise BadRequest(f"cannot use the snapshot ({verification.reason}): {verification.error}")
         return await undo.run()
 
 

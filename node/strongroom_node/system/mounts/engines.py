@@ -153,9 +153,9 @@ def _explain_remount_in_child(engine: "SystemEngine", source: str, target: str) 
 
 
 def _normalize_remount_path(path: str) -> str:
-    cleaned = path.strip("/")
-    is_auth = cleaned.startswith("auth/")
-    return normalize_mount_path(cleaned.removeprefix("auth/"), is_auth=is_auth)
+    stripped = path.strip("/")
+    is_auth = stripped.startswith("auth/")
+    return normalize_mount_path(stripped.removeprefix("auth/"), is_auth=is_auth)
 
 
 async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:

@@ -208,8 +208,8 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
         raise BadRequest("backend type must be specified as a string")
     options = _parse_options(fields.get("options") or {})
     if not is_auth and kind in ALIASES:
-        kind, implied = ALIASES[kind]
-        options = {**options, **implied}
+        kind, implied_options = ALIASES[kind]
+        options = {**options, **implied_options}
     is_legacy = not is_auth and kind in LEGACY_TYPES
     if is_legacy and options.get("version", "") not in {"", "1"}:
         raise BadRequest(f'secrets engine "{kind}" does not allow setting a version')

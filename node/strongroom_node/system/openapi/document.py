@@ -57,20 +57,20 @@ async def list_visible_mounts(components: Components, request: Request) -> tuple
 
 async def encode_document(components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
     """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled in between."""
-    written, described, pacer = _DocumentBuilder(), set[str](), Pacer()
+    builder, described_types, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
         mount = components.mounts.all().get(mount_path)
-        if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described):
+        if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described_types):
             continue  # with generic paths, another mount of its type has the same ones
-        described.add(get_mount_parameter(mount))
-        declared = components.router.get_route(mount).table.paths
-        for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
-            _add_path(written, mount, path, generic=generic_mount_paths)
+        described_types.add(get_mount_parameter(mount))
+        declarations = components.router.get_route(mount).table.paths
+        for path in (*direct.PATHS, *declarations) if mount_path == "sys/" else declarations:
+            _add_path(builder, mount, path, generic=generic_mount_paths)
             await pacer.add_work()
-    return msgspec.json.encode(_describe_document(written))
+    return msgspec.json.encode(_describe_document(builder))
 
 
-def _describe_document(written: "_DocumentBuilder") -> dict[str, Any]:
+def _describe_document(builder: "_DocumentBuilder") -> dict[str, Any]:
     return {
         "openapi": "3.0.2",
         "info": {
@@ -79,7 +79,7 @@ def _describe_document(written: "_DocumentBuilder") -> dict[str, Any]:
             "version": PRODUCT_VERSION,
             "license": {"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
         },
-        "paths": written.paths,
+        "paths": builder.paths,
         "security": [{"token": []}],
         "components": {
             "schemas": {
@@ -88,7 +88,7 @@ def _describe_document(written: "_DocumentBuilder") -> dict[str, Any]:
                     "required": ["errors"],
                     "properties": {"errors": {"type": "array", "items": {"type": "string"}}},
                 },
-                **written.bodies,
+                **builder.bodies,
             },
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Vault-Token"}},
         },
@@ -124,14 +124,14 @@ class _DocumentBuilder:
         return name
 
 
-def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
+def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
     prefix, variable = mount.path, None
     if generic and mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
         variable = get_mount_parameter(mount)
         prefix = f"auth/{{{variable}}}/" if mount.is_auth else f"{{{variable}}}/"
     url = "/" + prefix + _PLACEHOLDER.sub(r"{\1}", path.pattern)
     url = url.rstrip("/") or "/"
-    item: dict[str, Any] = msgspec.json.decode(written.paths[url]) if url in written.paths else {}
+    item: dict[str, Any] = msgspec.json.decode(builder.paths[url]) if url in builder.paths else {}
     fields = path.all_fields
     captures = path.captures
     item["description"] = path.help
@@ -152,8 +152,8 @@ def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
             verb in item and operation is Operation.LIST and _add_list_parameter(item)
         ):
             continue
-        item[verb] = _describe_operation(written, mount, path, operation, verb)
-    written.paths[url] = msgspec.Raw(msgspec.json.encode(item))
+        item[verb] = _describe_operation(builder, mount, path, operation, verb)
+    builder.paths[url] = msgspec.Raw(msgspec.json.encode(item))
 
 
 def _add_list_parameter(item: dict[str, Any]) -> bool:
@@ -179,47 +179,47 @@ def _describe_mount_parameter(variable: str, mount: Mount) -> dict[str, Any]:
     return {"name": variable, "in": "path", "description": "Path of the mount.", "required": True, "schema": schema}
 
 
-def _describe_parameter(name: str, declared: Field, where: str) -> dict[str, Any]:
+def _describe_parameter(name: str, field: Field, location: str) -> dict[str, Any]:
     return {
         "name": name,
-        "in": where,
-        "description": declared.description,
-        "required": where == "path" or declared.required,
-        "schema": _build_schema(declared, described=False),
+        "in": location,
+        "description": field.description,
+        "required": location == "path" or field.required,
+        "schema": _build_schema(field, with_description=False),
     }
 
 
-def _build_schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
-    schema = dict(declared.schema)
-    if described and declared.description:
-        schema["description"] = declared.description
-    if declared.default is not None:
-        schema["default"] = int(declared.default) if schema.get("type") == "integer" else declared.default
-    if isinstance(declared, Placeholder):
-        schema["x-strongroom-support"] = type(declared).__name__.lower()
-    if declared.choices:
-        schema["enum"] = list(declared.choices)
-    if declared.secret and schema.get("type") == "string":
+def _build_schema(field: Field, *, with_description: bool = True) -> dict[str, Any]:
+    schema = dict(field.schema)
+    if with_description and field.description:
+        schema["description"] = field.description
+    if field.default is not None:
+        schema["default"] = int(field.default) if schema.get("type") == "integer" else field.default
+    if isinstance(field, Placeholder):
+        schema["x-strongroom-support"] = type(field).__name__.lower()
+    if field.choices:
+        schema["enum"] = list(field.choices)
+    if field.secret and schema.get("type") == "string":
         schema["format"] = "password"
-    if declared.secret and schema.get("type") != "string":
+    if field.secret and schema.get("type") != "string":
         schema["x-strongroom-secret"] = True
-    if declared.deprecated:
+    if field.deprecated:
         schema["deprecated"] = True
     hints = {
-        "of": declared.of,
-        "common": declared.common,
-        "base64": declared.base64,
-        "comma-separated": declared.is_comma_separated and schema.get("type") == "array",
+        "of": field.of,
+        "common": field.common,
+        "base64": field.base64,
+        "comma-separated": field.is_comma_separated and schema.get("type") == "array",
     }
     return schema | {f"x-strongroom-{name}": value for name, value in hints.items() if value}
 
 
 def _describe_operation(
-    written: _DocumentBuilder, mount: Mount, path: Path, operation: Operation, verb: str
+    builder: _DocumentBuilder, mount: Mount, path: Path, operation: Operation, verb: str
 ) -> dict[str, Any]:
     fields, captures = path.all_fields, path.captures
     generated_id = _build_operation_id(mount, path, operation)
-    name = written.reserve_operation_id(get_operation_id(mount, path.pattern, verb), generated_id)
+    name = builder.reserve_operation_id(get_operation_id(mount, path.pattern, verb), generated_id)
     body = {name: field for name, field in fields.items() if name not in captures and not field.query}
     # A read or delete that shares its handler with the update takes the same fields from the query.
     takes_all = verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
@@ -233,8 +233,8 @@ def _describe_operation(
         "responses": {"200": {"description": "OK"}, "204": {"description": "Success, with an empty body."}, **_ERRORS},
     }
     if path.response_fields and operation is (Operation.UPDATE if path.read is None else Operation.READ):
-        response_name = written.add_body_schema(
-            name, "Response", {n: _build_schema(f) for n, f in path.response_fields.items()}
+        response_name = builder.add_body_schema(
+            name, "Response", {field_name: _build_schema(field) for field_name, field in path.response_fields.items()}
         )
         content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{response_name}"}}}
         description["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
@@ -244,7 +244,9 @@ def _describe_operation(
         description["parameters"].append(_describe_list_parameter(required=True))
     if operation in {Operation.UPDATE, Operation.PATCH}:
         required = [name for name, field in body.items() if field.required]
-        body_name = written.add_body_schema(name, "Request", {n: _build_schema(f) for n, f in body.items()}, required)
+        body_name = builder.add_body_schema(
+            name, "Request", {field_name: _build_schema(field) for field_name, field in body.items()}, required
+        )
         kind = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
         content = {kind: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
         content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}

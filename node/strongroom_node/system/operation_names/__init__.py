@@ -12,8 +12,8 @@ _PARAMETER: Final = re.compile(r"\{[^}]*\}")
 
 def get_operation_id(mount: Mount, pattern: str, verb: str) -> str:
     """Return Vault's operation ID for a mount-relative path pattern, or an empty string if Vault has none."""
-    below = _PARAMETER.sub("{}", pattern).rstrip("/")
-    return _load_names().get((f"{_get_table_prefix(mount)}/{below}".rstrip("/"), verb), "")
+    generic_pattern = _PARAMETER.sub("{}", pattern).rstrip("/")
+    return _load_names().get((f"{_get_table_prefix(mount)}/{generic_pattern}".rstrip("/"), verb), "")
 
 
 def get_mount_parameter(mount: Mount) -> str:
@@ -38,5 +38,5 @@ def _load_names() -> dict[tuple[str, str], str]:
     text = (auth_methods.NAMES + secrets_engines.NAMES + system_paths.NAMES).replace("\n  ", " ")
     for line in text.splitlines():
         path, *names = line.split(" ")
-        names_by_key |= {(path, verb): name for verb, _, name in (each.partition("=") for each in names)}
+        names_by_key |= {(path, verb): name for verb, _, name in (pair.partition("=") for pair in names)}
     return names_by_key

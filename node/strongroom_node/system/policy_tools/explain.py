@@ -106,12 +106,12 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     query, entry = parse_query(request), _look_up_token(components, request)
     proposed = parse_proposed_policies(components, request, caller_acl)
     namespace_id, path = components.descendants.locate(query.path)
-    with components.descendants.keep_open(namespace_id) as opened:
-        opened.descendants.require_unlocked()
-        viewer = None if has_sudo else (await load_caller(opened, request)).acl
-        target = route_query(opened, replace(query, path=path), viewer)
-        subject = _resolve_subject(opened, entry, _parse_address(request))
-        caller_paths = opened.router.list_caller_paths()
+    with components.descendants.keep_open(namespace_id) as target_components:
+        target_components.descendants.require_unlocked()
+        viewer_acl = None if has_sudo else (await load_caller(target_components, request)).acl
+        target = route_query(target_components, replace(query, path=path), viewer_acl)
+        subject = _resolve_subject(target_components, entry, _parse_address(request))
+        caller_paths = target_components.router.list_caller_paths()
     if proposed:
         subject = _add_policies(subject, components.namespace, proposed)
     size = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
@@ -148,10 +148,10 @@ def parse_query(request: Request) -> Query:
     return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
 
 
-def route_query(components: Components, query: Query, viewer: ACL | None = None) -> Target:
-    """Route a query as the pipeline would. A mount that `viewer` may not see is treated as absent."""
+def route_query(components: Components, query: Query, caller_acl: ACL | None = None) -> Target:
+    """Route a query as the pipeline would. A mount that `caller_acl` may not see is treated as absent."""
     operations, path = query.operations, query.path
-    route = _find_route(components, path, viewer)
+    route = _find_route(components, path, caller_acl)
     if route is None:
         return Target(query)
     if route.mount.config.trim_request_trailing_slashes:
@@ -169,12 +169,17 @@ def route_query(components: Components, query: Query, viewer: ACL | None = None)
     return Target(query, route, declaration)
 
 
-def _find_route(components: Components, path: str, viewer: ACL | None) -> Route | None:
+def _find_route(components: Components, path: str, caller_acl: ACL | None) -> Route | None:
     try:
         route = components.router.find(path)
     except NotFound:  # the mount's plugin is not installed
         return None
-    if route is None or viewer is None or route.type.built_in_mount_only or viewer.has_mount_access(route.mount.path):
+    if (
+        route is None
+        or caller_acl is None
+        or route.type.built_in_mount_only
+        or caller_acl.has_mount_access(route.mount.path)
+    ):
         return route
     match = route.match(path[len(route.mount.path) :], Operation.HELP)
     return route if match is not None and match[0].unauthenticated else None

@@ -58,13 +58,13 @@ async def is_policy_held(engine: "SystemEngine", request: Request, name: str) ->
 
 
 async def iter_holders(
-    engine: "SystemEngine", request: Request, granting: Collection[str], *, with_globs: bool = True
+    engine: "SystemEngine", request: Request, granting_policies: Collection[str], *, with_globs: bool = True
 ) -> AsyncGenerator[Holder, None]:
     """Yield the roles, users, groups and entities that name a granting policy themselves."""
-    if not (policy_names := frozenset(granting)):
+    if not (policy_names := frozenset(granting_policies)):
         return
     async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
-        names = _list_role_policies(values, granting, with_globs=with_globs)
+        names = _list_role_policies(values, granting_policies, with_globs=with_globs)
         if not policy_names.isdisjoint(names):
             is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
             yield Holder("auth", path, names, None if is_group else (mount.path, name.lower()))
@@ -82,7 +82,9 @@ async def iter_holders(
             yield Holder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
 
 
-def _list_role_policies(values: Mapping[str, Any], granting: Collection[str], *, with_globs: bool) -> tuple[str, ...]:
+def _list_role_policies(
+    values: Mapping[str, Any], granting_policies: Collection[str], *, with_globs: bool
+) -> tuple[str, ...]:
     """Return the policies of a role's tokens. With a token role, the creator may choose just the granting ones."""
     names = [
         name.strip().lower()
@@ -93,7 +95,7 @@ def _list_role_policies(values: Mapping[str, Any], granting: Collection[str], *,
         [*(values.get(field) or ()), *((with_globs and values.get(field + "_glob")) or ())]
         for field in ("allowed_policies", "disallowed_policies")
     )
-    names += [name for name in granting if matches_any(name, allowed) and not matches_any(name, denied)]
+    names += [name for name in granting_policies if matches_any(name, allowed) and not matches_any(name, denied)]
     if "token_policies" in values and not values.get("token_no_default_policy"):
         names.append(DEFAULT)
     return tuple(names)

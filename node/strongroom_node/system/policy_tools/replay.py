@@ -69,7 +69,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-GIVEN_REQUESTS_MAX: Final = 1000
+SUPPLIED_REQUESTS_MAX: Final = 1000
 """Requests that a caller may supply in one call, so that every change among them fits into the response."""
 
 POLICY_SETS_MAX: Final = 256
@@ -85,7 +85,7 @@ _ANY_NAME: Final = "\x00"
 _SEVERITY: Final = {Effect.DENIED: 2, Effect.UNKNOWN: 1, Effect.ALLOWED: 0}
 
 
-class _GivenRequest(msgspec.Struct, forbid_unknown_fields=True):
+class _SuppliedRequest(msgspec.Struct, forbid_unknown_fields=True):
     """Requests from an audit log. `identity_policies` apply only if the entity does not exist here."""
 
     operation: str
@@ -168,7 +168,7 @@ def _route_counter(engine: "SystemEngine", key: CounterKey) -> Target:
 # --- sys/policies/try
 
 
-class _Trial:
+class _PolicyEvaluation:
     """The evaluation of proposed policies."""
 
     def __init__(self, query: UsageQuery, proposed: Mapping[str, StoredPolicy], changed_patterns: set[str]) -> None:
@@ -249,7 +249,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     if has_explicit_requests and request.has("since"):
         raise BadRequest("give either requests or since")
     if has_explicit_requests:
-        counters = _parse_given_requests(engine, request.get("requests"))
+        counters = _parse_supplied_requests(engine, request.get("requests"))
     else:
         await query.start(request.get("since"))
         counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_hold(key.caller, proposed))
@@ -257,17 +257,19 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
     if any(key.caller == GUEST for key in counters):
         query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
-    trial = _Trial(query, proposed, await run_by_size(engine, before + after, list_changed_patterns, before, after))
-    await trial.run(counters, has_explicit_requests=has_explicit_requests)
+    evaluation = _PolicyEvaluation(
+        query, proposed, await run_by_size(engine, before + after, list_changed_patterns, before, after)
+    )
+    await evaluation.run(counters, has_explicit_requests=has_explicit_requests)
     changes = []
-    for change in trial.rank_changes(limit):
+    for change in evaluation.rank_changes(limit):
         await engine.scans.wait_for_turn()
-        changes.append(await trial.describe_change(*change))
-    unknown = [  # given requests arrive in many batches, and show the holders themselves
+        changes.append(await evaluation.describe_change(*change))
+    unknown = [  # supplied requests arrive in many batches, and show the holders themselves
         {"name": name, "is_held": not has_explicit_requests and await is_policy_held(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
-    return query.respond(totals=dict(trial.totals), changes=changes, unknown_policies=unknown)
+    return query.respond(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown)
 
 
 def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:
@@ -275,12 +277,12 @@ def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:
     return bool(caller.entity_id) or not caller.policies or not names.keys().isdisjoint(caller.policies)
 
 
-def _parse_given_requests(engine: "SystemEngine", value: Any) -> dict[CounterKey, Total]:
+def _parse_supplied_requests(engine: "SystemEngine", value: Any) -> dict[CounterKey, Total]:
     try:
-        rows = msgspec.convert(value, list[_GivenRequest])
+        rows = msgspec.convert(value, list[_SuppliedRequest])
     except msgspec.ValidationError as error:
         raise BadRequest(f"requests is invalid: {error}") from None
-    table = CounterTable(GIVEN_REQUESTS_MAX)
+    table = CounterTable(SUPPLIED_REQUESTS_MAX)
     for row in rows:
         if row.operation not in _OPERATIONS:
             raise BadRequest(f"the operation of each request must be one of {', '.join(_OPERATIONS)}")
@@ -332,17 +334,17 @@ async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
     await query.start(request.get("since"))
     counters = await query.load(lambda key: not key.is_allowed and key.operation in _OPERATIONS)
     totals = {"requests": 0, "hidden": 0}
-    frequent: list[Counter] = []
+    most_frequent: list[Counter] = []
     async for key, total in iter_in_slices(engine, counters.items()):
         totals["requests"] += total.requests
         if not query.is_visible(key):
             totals["hidden"] += total.requests
             continue
-        frequent.append((key, total))
-        if len(frequent) >= 4 * RESULTS_MAX:
-            frequent = heapq.nlargest(limit, frequent, key=lambda counter: counter[1].requests)
+        most_frequent.append((key, total))
+        if len(most_frequent) >= 4 * RESULTS_MAX:
+            most_frequent = heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests)
     compiler, denials = _PolicyCompiler(engine, {}), []
-    for counter in heapq.nlargest(limit, frequent, key=lambda counter: counter[1].requests):
+    for counter in heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests):
         await engine.scans.wait_for_turn()
         denials.append(query.describe_counter(counter) | await _describe_denial(engine, compiler, counter[0]))
     return query.respond(totals=totals, denials=denials)
@@ -361,7 +363,7 @@ PATHS: Final = (
             "since": declare_since(RETENTION_SECONDS),
             "requests": AnyValue(
                 "Requests to evaluate instead of the usage counters, each with operation, path and policies.",
-                max_items=GIVEN_REQUESTS_MAX,
+                max_items=SUPPLIED_REQUESTS_MAX,
                 max_length=BULK_LENGTH_MAX,
             ),
             "limit": Int(f"Maximum number of changes, up to {RESULTS_MAX}.", default=100, ignores_null=True),

@@ -55,16 +55,18 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
     if target.declaration is not None and not target.declaration.needs_policy:
         usage.warnings.append("This path needs no policy.")
     policies = await _load_matching_policies(engine, query)
-    granting = {name: access for name, policy in policies.items() if (access := _decide(engine, [policy], query))}
+    access_by_policy = {
+        name: access for name, policy in policies.items() if (access := _decide(engine, [policy], query))
+    }
     callers = await _load_callers(usage, query, request.get("since"))
     by_usage_key = await _index_callers(usage, callers or {})
     holders: list[dict[str, Any]] = []
     totals = {"holders": 0, "hidden_holders": 0, "callers": len(callers or ())}
-    async for holder in iter_holders(engine, request, granting):
+    async for holder in iter_holders(engine, request, access_by_policy):
         is_visible = usage.paths.is_visible(holder.path)
         totals["holders" if is_visible else "hidden_holders"] += 1
         if is_visible and len(holders) < limit:
-            held = [policies[name] for name in dict.fromkeys(holder.policy_names) if name in policies]
+            holder_policies = [policies[name] for name in dict.fromkeys(holder.policy_names) if name in policies]
             identity = engine.components.identity.get_template_context(holder.entity_id) if holder.entity_id else None
             usage_key = None if callers is None else holder.usage_key
             total = None if usage_key is None else by_usage_key.get(usage_key, Total(0, 0, 0))
@@ -72,17 +74,17 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
                 {
                     "kind": holder.kind,
                     "path": holder.path,
-                    "policies": sorted(policy.name for policy in held if policy.name in granting),
-                    "access": (_decide(engine, held, query, identity) or Access.OVERRIDDEN).value,
+                    "policies": sorted(policy.name for policy in holder_policies if policy.name in access_by_policy),
+                    "access": (_decide(engine, holder_policies, query, identity) or Access.OVERRIDDEN).value,
                     **_describe_total(total),
                 }
             )
-    frequent = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
+    top_callers = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
     return usage.respond(
         path=query.path,
-        policies=[_describe_policy(engine, policies[name], access, query) for name, access in granting.items()],
+        policies=[_describe_policy(engine, policies[name], access, query) for name, access in access_by_policy.items()],
         holders=holders,
-        callers=[{**usage.describe_caller(Caller(*owner)), **_describe_total(total)} for owner, total in frequent],
+        callers=[{**usage.describe_caller(Caller(*owner)), **_describe_total(total)} for owner, total in top_callers],
         has_usage=callers is not None,
         totals=totals,
     )
@@ -112,9 +114,9 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
         await engine.scans.wait_for_turn()
         stored = engine.components.policies.load_policies((name,))
         for policy in await parse_policies(engine, stored):
-            reduced = await run_by_size(engine, stored, reduce_policy, policy, query)
-            if reduced.rules:
-                policies[name] = reduced
+            reduced_policy = await run_by_size(engine, stored, reduce_policy, policy, query)
+            if reduced_policy.rules:
+                policies[name] = reduced_policy
     return policies
 
 
@@ -161,8 +163,8 @@ async def _index_callers(usage: UsageQuery, callers: Mapping[Owner, Total]) -> d
     async for owner, total in iter_in_slices(usage.engine, callers.items()):
         usage_keys = {(owner.auth_mount, ""), (owner.auth_mount, owner.role.lower())}
         if (entity := components.identity.get_entity(owner.entity_id) if owner.entity_id else None) is not None:
-            direct, inherited = components.identity.list_group_ids(entity.id)
-            usage_keys |= {("entity", entity.id), *(("group", group_id) for group_id in direct + inherited)}
+            direct_ids, inherited_ids = components.identity.list_group_ids(entity.id)
+            usage_keys |= {("entity", entity.id), *(("group", group_id) for group_id in direct_ids + inherited_ids)}
             mount = components.mounts.get(owner.auth_mount)
             if not owner.role and mount is not None and (alias := entity.get_alias(mount.accessor)) is not None:
                 usage_keys.add((owner.auth_mount, alias.name.lower()))

@@ -74,8 +74,8 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
     if len(encoded) > _ENCODED_CHARACTERS_MAX:
         raise BadRequest(f"encoded_token is longer than {_ENCODED_CHARACTERS_MAX} characters")
     try:
-        masked = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
-        token = bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode("ascii")
+        masked_token = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
+        token = bytes(left ^ right for left, right in zip(masked_token, otp.encode(), strict=True)).decode("ascii")
     except ValueError as error:
         raise BadRequest("encoded_token and otp do not fit each other") from error
     return Response(data={"token": token}, flat=True)

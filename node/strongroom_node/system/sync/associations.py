@@ -60,9 +60,9 @@ def _parse_secret(request: Request) -> tuple[str, str]:
     return f"{mount}/", path
 
 
-async def _iter_keys(store: SyncStore, folder: str) -> AsyncIterator[str]:
+async def _iter_keys(store: SyncStore, prefix: str) -> AsyncIterator[str]:
     after = ""
-    while keys := store.view.walk(folder, after, PAGE_SIZE):
+    while keys := store.view.walk(prefix, after, PAGE_SIZE):
         for key in keys:
             yield key
         after = keys[-1]
@@ -144,7 +144,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     secret_id = build_secret_id(mount.accessor, location.name)
     if store.get_association(key, secret_id) is None:
         _require_capacity(store, key)
-    naming = {
+    template_values = {
         "mount_path": mount.path,
         "template": select_template(destination),
         "granularity": destination.granularity,
@@ -152,9 +152,9 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     association = Association(
         accessor=mount.accessor,
         path=location.name,
-        mount_path=naming["mount_path"],
-        template=naming["template"],
-        granularity=naming["granularity"],
+        mount_path=template_values["mount_path"],
+        template=template_values["template"],
+        granularity=template_values["granularity"],
     )
     body, _ = read_current_version(location.engine, location.name)
     copies = (
@@ -169,7 +169,9 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         for name in copies:
             store.claim_name(tx, key, name, secret_id)
         names = association.names | {name: copy.key for name, copy in copies.items()}
-        store.put_association(tx, key, secret_id, replace(association, **naming, names=names, is_removed=False))
+        store.put_association(
+            tx, key, secret_id, replace(association, **template_values, names=names, is_removed=False)
+        )
         store.enqueue(tx, key, secret_id, is_forced=True)
         report_changes(tx.at(location.engine.view), location.name)
     await tx.commit()

@@ -129,7 +129,7 @@ class Delivery:
         if mount is None:
             trashed = (entry for entry in components.mounts.trash.list_entries() if entry.expires > components.now())
             self._next_change = next(
-                (one.expires for one in trashed if one.mount.accessor == association.accessor), 0.0
+                (entry.expires for entry in trashed if entry.mount.accessor == association.accessor), 0.0
             )
             self._is_removed = not self._next_change
             return {}
@@ -140,7 +140,7 @@ class Delivery:
         if body is None:
             return {}
         try:
-            return await components.engine_work.run(
+            return await components.engine_pool.run(
                 plan_copies, self._destination, association, components.namespace, body
             )
         except BadRequest:

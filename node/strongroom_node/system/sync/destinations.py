@@ -235,7 +235,9 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
 def _require_no_associations(store: SyncStore, tx: Transaction, key: str) -> None:
     secret_ids = store.list_associations(key, limit=REMOVALS_CHECKED_MAX + 1, tx=tx)
     associations = (store.get_association(key, secret_id, tx) for secret_id in secret_ids)
-    if len(secret_ids) > REMOVALS_CHECKED_MAX or any(one and not one.is_removed for one in associations):
+    if len(secret_ids) > REMOVALS_CHECKED_MAX or any(
+        association and not association.is_removed for association in associations
+    ):
         raise BadRequest(
             "store cannot be deleted because it is still managing secrets; "
             "remove its associations, or set purge=true to delete them with their remote secrets"

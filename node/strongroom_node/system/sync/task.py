@@ -37,7 +37,11 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
                 store.continue_sweep(tx, key)
             await tx.commit()
             continue
-        due = [secret_id for at, secret_id in store.list_queue(key, CONCURRENT_DELIVERIES_MAX) if at <= now() + 0.001]
+        due = [
+            secret_id
+            for due_time, secret_id in store.list_queue(key, CONCURRENT_DELIVERIES_MAX)
+            if due_time <= now() + 0.001
+        ]
         if not due:
             if await _requeue_entries_from_future(store, key, now()):
                 continue
@@ -56,7 +60,7 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
         destination = store.get_destination(key, tx)
         if destination is not None and destination.sweep_after is not None:
             return now()
-        return next((at for at, _ in store.list_queue(key, 1, tx)), None)
+        return next((due_time for due_time, _ in store.list_queue(key, 1, tx)), None)
 
 
 async def _requeue_entries_from_future(store: SyncStore, key: str, now: float) -> bool:

@@ -77,8 +77,8 @@ class PathFilter:
         if route is not None:
             mount, relative = route.mount, path[len(route.mount.path) :]
             if is_kv_mount(mount):
-                is_versioned, (prefix, _, rest) = is_versioned_mount(mount), relative.partition("/")
-                name = rest if is_versioned and prefix in VERSIONED_PREFIXES else relative
+                is_versioned, (prefix, _, remainder) = is_versioned_mount(mount), relative.partition("/")
+                name = remainder if is_versioned and prefix in VERSIONED_PREFIXES else relative
                 return _check_secret(SecretFilter(acl, mount.path, is_versioned=is_versioned), name)
             match = route.match(relative.removesuffix("/"), Operation.HELP)
             if match is not None and not match[0].captures:

@@ -46,7 +46,7 @@ async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
 
 
 async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
-    """Yield the items, and give way to other requests and scans after every SLICE_SECONDS."""
+    """Yield the items, and yield to other requests and scans after every SLICE_SECONDS."""
     deadline = time.perf_counter() + SLICE_SECONDS
     for item in items:
         yield item
@@ -64,7 +64,7 @@ class UsageQuery:
         self.paths = PathFilter(engine.components, acl)
         self.warnings: list[str] = []
         self.since = 0.0
-        self.began = 0
+        self.counting_since = 0
         """Since when every node has counted the requests of this namespace; 0 if not yet."""
 
     async def start(self, seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
@@ -75,12 +75,14 @@ class UsageQuery:
         if not 0 < seconds <= seconds_max:
             raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
         coverage = await usage.process.flush_cluster()
-        self.began = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
+        self.counting_since = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
         self.since = self.engine.components.now() - seconds
-        if not self.began:
+        if not self.counting_since:
             self.warnings.append("Counting has not begun on all nodes, so requests may be missing.")
-        elif self.began > self.since:
-            self.warnings.append(f"Counting began at {format_time(self.began)}, so earlier requests are missing.")
+        elif self.counting_since > self.since:
+            self.warnings.append(
+                f"Counting began at {format_time(self.counting_since)}, so earlier requests are missing."
+            )
         if coverage.missing_nodes:
             self.warnings.append(
                 f"The latest requests of {coverage.missing_nodes} node(s) are missing: they are unreachable, sealed, "
@@ -90,7 +92,7 @@ class UsageQuery:
     async def load(self, select: Callable[[CounterKey], bool]) -> dict[CounterKey, Total]:
         """Merge the selected counters of the period. They include those that the caller may not see."""
         counters = self.engine.components.usage.counters
-        return (await counters.load(self.since, lambda chunk: (one for one in chunk if select(one[0])))).totals
+        return (await counters.load(self.since, lambda chunk: (item for item in chunk if select(item[0])))).totals
 
     def is_visible(self, key: CounterKey) -> bool:
         """Return whether the caller may see a counter's path."""
@@ -116,5 +118,5 @@ class UsageQuery:
 
     def respond(self, **data: Any) -> Response:
         """Build the response, with the covered period and the warnings about it."""
-        start = format_time(self.began and max(self.began, int(self.since)))
+        start = format_time(self.counting_since and max(self.counting_since, int(self.since)))
         return Response(data={"from": start, **data}, warnings=self.warnings)

@@ -106,14 +106,14 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
 
     if not await _visit_leases(engine, count_lease):
         query.warnings.append("There are too many leases to count here. sys/leases/owners counts all of them.")
-    largest = heapq.nlargest(limit, activities.items(), key=lambda item: _weigh_activity(item[1]))
+    top_callers = heapq.nlargest(limit, activities.items(), key=lambda item: _weigh_activity(item[1]))
     callers = [
         {
             **query.describe_caller(Caller(*owner)),
             **{name: getattr(activity, name) for name in _Activity.__slots__ if name != "last"},
             "last_time": format_time(activity.last),
         }
-        async for owner, activity in iter_in_slices(engine, largest)
+        async for owner, activity in iter_in_slices(engine, top_callers)
     ]
     return query.respond(callers=callers, total_callers=len(activities))
 
@@ -186,18 +186,18 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         for secret, time in usage.last_reads.iter_reads(chunk):
             reads[secret] = max(time, reads.get(secret, 0))
 
-    recent: dict[SecretID, int] = await usage.counters.reduce(0, dict, add_reads, resolution=MINUTE)
+    recent_reads: dict[SecretID, int] = await usage.counters.reduce(0, dict, add_reads, resolution=MINUTE)
 
     def get_last_read(secret: SecretID) -> int:
-        return max(recent.get(secret, 0), usage.last_reads.get(secret))
+        return max(recent_reads.get(secret, 0), usage.last_reads.get(secret))
 
     def describe(mount: Mount, view: StorageView, name: str, visibility: Visibility) -> dict[str, Any] | None:
         last_read = get_last_read(SecretID(mount.accessor, name))
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current)
         written = 0 if version is None else version.created // MICROSECONDS
-        arrived = 0 if secret is None else secret.arrived // MICROSECONDS  # its earlier reads are not known
-        if last_read >= cutoff or max(written, arrived) >= query.since:
+        arrival_time = 0 if secret is None else secret.arrived // MICROSECONDS  # its earlier reads are not known
+        if last_read >= cutoff or max(written, arrival_time) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None
         return {"path": mount.path + name, "updated_time": format_time(written), "last_read": last_read_day}
@@ -208,7 +208,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
             "their paths. A listed secret may have been read."
         )
     results, cursor = await scan_secrets(engine, request, query.acl, describe)
-    return query.respond(counting_began=format_time(query.began), results=results, next=cursor)
+    return query.respond(counting_began=format_time(query.counting_since), results=results, next=cursor)
 
 
 async def erase_counters(engine: "SystemEngine", _request: Request) -> None:

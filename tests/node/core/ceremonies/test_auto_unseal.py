@@ -284,7 +284,7 @@ async def test_store_that_is_initialized_after_startup_auto_unseals(kms, sealed)
         lambda key: sealed.store.backend.get(key) if key == b"core/keyring" else original(key),
         empty.store.backend.get,
     )
-    await empty.seal_manager.opening.start()
+    await empty.seal_manager.auto_unsealer.start()
     assert not empty.seal_manager.is_sealed
     await empty.seal_manager.stop()
     await empty.store.close()

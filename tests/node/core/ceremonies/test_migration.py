@@ -355,7 +355,7 @@ async def test_sealed_node_polls_for_a_migration_by_another_node(setup):
             await other.seal_manager.stop()
 
     await waiting.seal_manager.start(sleep)
-    await waiting.seal_manager.opening._background.join()
+    await waiting.seal_manager.auto_unsealer._background.join()
     assert delays == [10.0, 10.0, 10.0]
     assert waiting.seal_manager.is_sealed is (setup.target == "shamir")
     await waiting.seal_manager.stop()

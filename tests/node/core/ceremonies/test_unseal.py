@@ -96,7 +96,7 @@ class UnreachableInvitation(Invitation):
         await self.waiting.wait()
         raise Unavailable("given up")
 
-    def give_up(self):
+    def abort_join(self):
         self.waiting.set()
 
 
@@ -110,7 +110,7 @@ async def test_unseal_returns_and_shutdown_works_while_the_join_hangs(unsealed, 
 
 
 async def test_share_submitted_before_the_invitation_waits_for_it(unsealed, newcomer):
-    newcomer.seal_manager.asks_to_join = True
+    newcomer.seal_manager.is_joining = True
     unseal_task = asyncio.create_task(newcomer.unseal(unsealed.keys[0]))
     await asyncio.sleep(0)
     await newcomer.seal_manager.accept_invitation(Invitation(unsealed, newcomer))
@@ -120,7 +120,7 @@ async def test_share_submitted_before_the_invitation_waits_for_it(unsealed, newc
 async def test_share_is_rejected_if_no_invitation_arrives_in_time(unsealed, newcomer, monkeypatch):
     monkeypatch.setattr(seal_manager, "INVITATION_TIMEOUT_SECONDS", 0.01)
     await newcomer.store.start()
-    newcomer.seal_manager.asks_to_join = True
+    newcomer.seal_manager.is_joining = True
     with pytest.raises(BadRequest, match="not initialized, and no member of a cluster has invited this node yet"):
         await newcomer.unseal(unsealed.keys[0])
     keys = (await newcomer.init())["keys"]  # as the first node of a cluster, whose configuration lists the others

@@ -66,7 +66,7 @@ def creation_waits(node, monkeypatch):
     async def record(seconds):
         waits.append(seconds)
 
-    monkeypatch.setattr(node.core.components.leases.removal, "_pause", record)
+    monkeypatch.setattr(node.core.components.leases.revoker, "_sleep", record)
     return waits
 
 

@@ -32,7 +32,7 @@ async def node(tree, monkeypatch):
         await running.request("update", "ldap/config", **tree.config)
         yield running
     async with asyncio.timeout(60):  # the engine has closed every connection, but the TLS shutdown takes a round trip
-        while not all(connection._wire.is_gone for connection in opened):
+        while not all(connection._protocol.is_closed for connection in opened):
             await asyncio.sleep(0.001)
 
 

@@ -48,7 +48,7 @@ async def test_queued_logins_of_disconnected_clients_are_dropped(monkeypatch, tm
     async with running_node() as real, edge(real.core, **settings) as node:
         await create_user(real)
         monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", check_password)
-        work = real.core.components.login_work
+        work = real.core.components.login_pool
         clients = [await node.connect(**client_options) for _ in range(40)]
         try:
             for client in clients:

@@ -28,7 +28,7 @@ def duo(clock):
 
 @pytest.fixture
 def validator(mfa, clock, duo):
-    return MFAValidator(mfa, ServiceEnvironment(now=clock, ask=duo.request))
+    return MFAValidator(mfa, ServiceEnvironment(now=clock, send_request=duo.request))
 
 
 @pytest.fixture
@@ -180,7 +180,7 @@ async def test_push_that_times_out_counts_as_a_failed_attempt(mfa, user, push, c
         clock.advance(CONFIRM_TIMEOUT_SECONDS)
         raise WebFailed("timed out")
 
-    validator = MFAValidator(mfa, ServiceEnvironment(now=clock, ask=time_out))
+    validator = MFAValidator(mfa, ServiceEnvironment(now=clock, send_request=time_out))
     start = clock()
     for _ in range(SERVICE_ATTEMPTS_MAX):
         with pytest.raises(PermissionDenied, match="timed out"):

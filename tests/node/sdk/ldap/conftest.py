@@ -24,7 +24,7 @@ async def close_and_wait(*connections):
     for connection in connections:
         connection.close()
     async with asyncio.timeout(60):
-        while not all(connection._wire.is_gone for connection in connections):
+        while not all(connection._protocol.is_closed for connection in connections):
             await asyncio.sleep(0.001)
 
 

@@ -21,4 +21,4 @@ async def test_path_is_checked_by_the_path_that_it_carries(node):
     carriers = ("internal/ui/mounts", "import/secret", "leases/lookup", *revocations)
     for carrier in (*carriers, *(f"leases/{action}" for action in revocations)):
         for namespace in ("", "team/"):
-            assert audit_filter._get_carried_path(f"{namespace}sys/{carrier}/db/a") == f"{namespace}db/a"
+            assert audit_filter._get_embedded_path(f"{namespace}sys/{carrier}/db/a") == f"{namespace}db/a"

@@ -121,7 +121,7 @@ async def test_audit_log_records_every_step_and_no_share(tmp_path):
     log = tmp_path / "audit.log"
     async with running_node() as node:
         await rekey_node(node, 2, 2)
-        node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
+        node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
         await node.request("update", "sys/audit/file", type="file", options={"file_path": str(log), "log_raw": "true"})
         nonce = (await node.request("update", "sys/generate-root/attempt", NO_TOKEN, otp=OTP)).data["nonce"]
         responses = [

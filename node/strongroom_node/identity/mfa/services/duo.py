@@ -27,13 +27,13 @@ _AUTH: Final = "/auth/v2/auth"
 
 async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller: ServiceUser) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
-    who = {"username": caller.username}
-    need = get_nested(await _call_api(environment, settings, _PREAUTH, who), "response", "result")
-    if need == "allow":
+    user_fields = {"username": caller.username}
+    preauth_result = get_nested(await _call_api(environment, settings, _PREAUTH, user_fields), "response", "result")
+    if preauth_result == "allow":
         return  # Duo's policy lets this user bypass MFA
-    if need != "auth":
+    if preauth_result != "auth":
         raise FactorRejected("Duo does not let this user log in, or does not know them yet")
-    parameters = {**who, "ipaddr": caller.address}
+    parameters = {**user_fields, "ipaddr": caller.address}
     if caller.passcode:
         parameters |= {"factor": "passcode", "passcode": caller.passcode}
     elif settings.use_passcode:
@@ -57,7 +57,9 @@ async def _call_api(
     }
     url = f"https://{settings.api_hostname}{path}"
     return require_success(
-        await environment.ask("POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_TIMEOUT_SECONDS)
+        await environment.send_request(
+            "POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_TIMEOUT_SECONDS
+        )
     )
 
 

@@ -30,14 +30,14 @@ async def confirm(environment: ServiceEnvironment, settings: OktaSettings, calle
     factor = next((_quote_id(item) for item in factors if _is_push(item)), "") if isinstance(factors, list) else ""
     if not factor:
         raise FactorRejected("this user has no device enrolled for Okta Verify push")
-    verifying = f"users/{user}/factors/{factor}"
-    response = await _call_api(environment, settings, "POST", f"{verifying}/verify")
+    factor_path = f"users/{user}/factors/{factor}"
+    response = await _call_api(environment, settings, "POST", f"{factor_path}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
     until = environment.now() + CONFIRM_TIMEOUT_SECONDS
     while (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < until:
         await environment.sleep(_POLL_SECONDS)
-        response = await _call_api(environment, settings, "GET", f"{verifying}/transactions/{transaction}")
+        response = await _call_api(environment, settings, "GET", f"{factor_path}/transactions/{transaction}")
     if result != "SUCCESS":
         raise FactorRejected("the login was not confirmed at Okta")
 
@@ -72,7 +72,7 @@ async def _call_api(environment: ServiceEnvironment, settings: OktaSettings, met
         "Accept": "application/json",
         "Content-Type": "application/json",
     }
-    send = partial(environment.ask, method, url, headers=headers, body=b"{}" if method == "POST" else None)
+    send = partial(environment.send_request, method, url, headers=headers, body=b"{}" if method == "POST" else None)
     try:
         response = await send()
     except WebDisconnected:

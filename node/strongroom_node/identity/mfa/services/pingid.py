@@ -30,7 +30,7 @@ _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=Fal
 async def confirm(environment: ServiceEnvironment, settings: PingIDSettings, caller: ServiceUser) -> None:
     """Request a confirmation on the user's device. PingID responds once the user has swiped."""
     request_body = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
-    response = await environment.ask(
+    response = await environment.send_request(
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
@@ -64,7 +64,7 @@ def sign_payload(settings: PingIDSettings, payload: dict[str, Any]) -> bytes:
 def verify_response(settings: PingIDSettings, body: bytes) -> Any:
     """Return the payload of a signed response. Raise WebFailed unless it is signed with the configured key."""
     try:
-        opened = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
-        return json.loads(opened.payload)
+        verified = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
+        return json.loads(verified.payload)
     except (JoseError, ValueError):
         raise WebFailed("the response is not signed by the service") from None

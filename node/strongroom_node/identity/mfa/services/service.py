@@ -37,7 +37,7 @@ class ServiceEnvironment:
     """The clock, HTTP client and sleep function that MFA services use."""
 
     now: Callable[[], float] = time.time
-    ask: SendRequest = send_request
+    send_request: SendRequest = send_request
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 
 

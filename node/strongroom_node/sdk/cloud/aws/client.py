@@ -97,8 +97,8 @@ def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
         if service == "iam"
         else (build_service_host(service, region), region)
     )
-    named = os.environ.get(f"AWS_ENDPOINT_URL_{service.upper()}") or os.environ.get("AWS_ENDPOINT_URL")
-    return named or f"https://{host}", signed_for
+    override = os.environ.get(f"AWS_ENDPOINT_URL_{service.upper()}") or os.environ.get("AWS_ENDPOINT_URL")
+    return override or f"https://{host}", signed_for
 
 
 class AWS:

@@ -22,7 +22,7 @@ class Partition(NamedTuple):
 
 
 _COMMERCIAL: Final = Partition("", "amazonaws.com", "iam.amazonaws.com", "us-east-1")
-_OTHERS: Final = {
+_OTHER_PARTITIONS: Final = {
     "aws-cn": Partition("cn-", "amazonaws.com.cn", "iam.cn-north-1.amazonaws.com.cn", "cn-north-1"),
     "aws-us-gov": Partition("us-gov-", "amazonaws.com", "iam.us-gov.amazonaws.com", "us-gov-west-1"),
     "aws-iso": Partition("us-iso-", "c2s.ic.gov", "iam.us-iso-east-1.c2s.ic.gov", "us-iso-east-1"),
@@ -36,7 +36,7 @@ _STS: Final = re.compile(rf"sts(-fips)?\.(?P<region>{REGION})\.(?P<domain>[a-z0-
 
 def get_partition(name: str) -> Partition:
     """Return the partition with this name, as used in ARNs. Defaults to the commercial partition."""
-    return _OTHERS.get(name, _COMMERCIAL)
+    return _OTHER_PARTITIONS.get(name, _COMMERCIAL)
 
 
 def build_service_host(service: str, region: str) -> str:
@@ -54,7 +54,9 @@ def is_sts(host: str) -> bool:
 
 def find_region_partition(region: str) -> Partition:
     """Return the partition that contains a region."""
-    return next((one for one in _OTHERS.values() if region.startswith(one.regions)), _COMMERCIAL)
+    return next(
+        (partition for partition in _OTHER_PARTITIONS.values() if region.startswith(partition.regions)), _COMMERCIAL
+    )
 
 
 keep_released_names(

@@ -68,8 +68,8 @@ def find_environment(name: str) -> AzureEnvironment:
     The default is the public cloud, whose authority `AZURE_AUTHORITY_HOST` overrides as it does for Azure's libraries.
     """
     if not name:
-        authority = os.environ.get("AZURE_AUTHORITY_HOST", "").removeprefix("https://").rstrip("/")
-        return replace(ENVIRONMENTS[0], authority=f"https://{authority}") if authority else ENVIRONMENTS[0]
+        authority_host = os.environ.get("AZURE_AUTHORITY_HOST", "").removeprefix("https://").rstrip("/")
+        return replace(ENVIRONMENTS[0], authority=f"https://{authority_host}") if authority_host else ENVIRONMENTS[0]
     for environment in ENVIRONMENTS:
         if environment.name.lower() == _ALIASES.get(name.lower(), name.lower()):
             return environment
@@ -107,8 +107,8 @@ def parse_azure_error(response: WebResponse) -> ErrorDetails:
         return ErrorDetails(error, str(body.get("error_description", "")).partition("Trace ID:")[0])
     if not isinstance(error, dict):
         return ErrorDetails()
-    inner = error.get("innererror")
-    code = (inner.get("code") if isinstance(inner, dict) else None) or error.get("code")
+    inner_error = error.get("innererror")
+    code = (inner_error.get("code") if isinstance(inner_error, dict) else None) or error.get("code")
     cause = ErrorCause.CONFLICT if code == CONFLICT_CODE else None
     return ErrorDetails(str(code or ""), str(error.get("message") or ""), cause)
 

@@ -64,7 +64,7 @@ def parse_passwords(application: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the descriptions of an application's passwords, each with a `keyId`."""
     passwords = application.get("passwordCredentials")
     return (
-        [each for each in passwords if isinstance(each, dict) and "keyId" in each]
+        [password for password in passwords if isinstance(password, dict) and "keyId" in password]
         if isinstance(passwords, list)
         else []
     )
@@ -74,7 +74,9 @@ async def find_passwords(client: AzureClient, object_id: str, name: str) -> list
     """Return the key IDs of the passwords with a display name. A deleted application has none."""
     path = f"/applications/{quote_segment(object_id)}"
     application = await client.find_graph(path, operation="read an application")
-    return [str(each["keyId"]) for each in parse_passwords(application or {}) if each.get("displayName") == name]
+    return [
+        str(password["keyId"]) for password in parse_passwords(application or {}) if password.get("displayName") == name
+    ]
 
 
 async def remove_password(client: AzureClient, object_id: str, name: str, key_id: str) -> bool:
@@ -84,8 +86,8 @@ async def remove_password(client: AzureClient, object_id: str, name: str, key_id
     """
     is_removed = False
     path = f"/applications/{quote_segment(object_id)}/removePassword"
-    for each in [key_id] if key_id else await find_passwords(client, object_id, name):
-        options = {"operation": "remove a password", "json": {"keyId": each}, "is_idempotent": True}
+    for password_id in [key_id] if key_id else await find_passwords(client, object_id, name):
+        options = {"operation": "remove a password", "json": {"keyId": password_id}, "is_idempotent": True}
         deadline = client.rest.compute_deadline(CONFLICT_TIMEOUT_SECONDS)
         try:
             call = partial(client.call_graph, "POST", path, **options)

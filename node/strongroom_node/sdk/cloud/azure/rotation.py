@@ -60,7 +60,7 @@ class SecretRotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 def identify_secret(passwords: list[dict[str, Any]], secret: str) -> str:
     """Return the key ID of the only password whose hint (its first three characters) matches, or else ""."""
-    matches = [str(each["keyId"]) for each in passwords if each.get("hint") == secret[:3]]
+    matches = [str(password["keyId"]) for password in passwords if password.get("hint") == secret[:3]]
     return matches[0] if len(matches) == 1 else ""
 
 

@@ -1,4 +1,4 @@
-"""What the gcp engine and auth method share: the credentials in `config`, and `config/rotate-root`."""
+"""The parts that the gcp engine and auth method share: the credentials in `config`, and `config/rotate-root`."""
 
 import hashlib
 from collections.abc import Callable, Mapping
@@ -198,7 +198,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         return True
 
     async def has_new_key(self, change: GCPKeyChange) -> bool:
-        """Read the new key. It may be invisible for over a minute, so wait before giving it up."""
+        """Read the new key. It may be invisible for over a minute, so wait before abandoning it."""
         url = self._locate_owner(change.key).build_url("keys", change.key.private_key_id)
         try:
             await self._gcp.rest.retry_until_consistent(

@@ -63,7 +63,7 @@ def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
         parse_entry_format(device.options)
     with omit_on_error("its type or one of its options is not supported"):
         try:
-            create_sink(device.type, device.options, rules.folders)
+            create_sink(device.type, device.options, rules.directories)
         except PathNotAllowed:
             raise Omitted(
                 "its file_path must be absolute, and below audit_file_dirs of the new configuration"

@@ -80,10 +80,10 @@ def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: s
     if token.startswith(vault_tokens.BATCH_PREFIXES):
         claims = vault_tokens.decrypt_batch_token(namespace.store.keyring.terms, token)
         if claims is None:
-            return replace(lease, last_moment=lease.expire_time)
+            return replace(lease, expiry_limit=lease.expire_time)
         is_guest = claims.entry.namespace != namespace.namespace.token_home
         origin = GUEST_ORIGIN if is_guest else describe_origin(claims.entry)
-        lease = replace(_cap_expiry(lease, claims.entry.expire_time), last_moment=claims.entry.expire_time)
+        lease = replace(_cap_expiry(lease, claims.entry.expire_time), expiry_limit=claims.entry.expire_time)
         lease = replace(lease, batch_origin=origin)
         token = claims.parent_token
     owner = owners.find(vault_tokens.extract_stored_token(token), namespace) if token else None

@@ -18,7 +18,7 @@ def environment(clock):
     async def sleep(seconds):
         clock.advance(seconds)
 
-    return lambda fake: ServiceEnvironment(now=clock, ask=fake.request, sleep=sleep)
+    return lambda fake: ServiceEnvironment(now=clock, send_request=fake.request, sleep=sleep)
 
 
 @pytest.fixture

@@ -50,8 +50,8 @@ async def test_lease_in_a_namespace_is_scheduled_and_ends_with_an_ancestors_toke
     async with taken_over(storage, tmp_path, hold=True) as node:
         leases = node.core.namespaces.open(tenant.id).components.leases
         lease = leases.get(lease_ids[1])
-        assert (lease.expire_time, lease.last_moment, lease.batch_origin) == (START + 600, START + 600, GUEST_ORIGIN)
-        assert leases.get(unreadable).last_moment == START + 3600
+        assert (lease.expire_time, lease.expiry_limit, lease.batch_origin) == (START + 600, START + 600, GUEST_ORIGIN)
+        assert leases.get(unreadable).expiry_limit == START + 3600
         assert node.core.namespaces.ledger.get(tenant.id).leases_due <= START + 600
         await node.request("update", "auth/token/revoke-self", token)
         assert [leases.get(lease_id).expire_time for lease_id in lease_ids] == [START, START]
