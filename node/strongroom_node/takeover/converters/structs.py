@@ -1,4 +1,4 @@
-"""Build one of our records from a source object whose fields mostly have the same names."""
+"""Read Go structures: fields that have our names, and fields that old records lack."""
 
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
@@ -26,3 +26,14 @@ def read_struct(fields: JSONFields, record_type: type[Struct], /, **values: Any)
         if field.name not in values:
             values[field.name] = _GETTERS[field.type](fields, field.name)
     return record_type(**values)
+
+
+def is_true_or_absent(fields: JSONFields, name: str) -> bool:
+    """Read a switch for something that was always enabled before the switch existed."""
+    return fields.boolean(name) or not fields.has(name)
+
+
+def read_list_or_single(fields: JSONFields, name: str, *legacy_names: str) -> tuple[str, ...]:
+    """Read a list of strings, or else the single string that a legacy field holds."""
+    single_value = fields.text(*legacy_names)
+    return fields.texts(name) or ((single_value,) if single_value else ())

@@ -27,6 +27,7 @@ from strongroom_node.takeover.converters.auth.alias_metadata import read_metadat
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule, reject_workload_identity
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
 from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.structs import read_list_or_single
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -129,8 +130,7 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
 
 def _read_bound(fields: JSONFields, name: str) -> tuple[str, ...]:
     """Return a list of bound values. Before Vault 0.9.6 each bound had one value, under the name without `_list`."""
-    single_value = fields.text(name)
-    return fields.texts(f"{name}_list") or ((single_value,) if single_value else ())
+    return read_list_or_single(fields, f"{name}_list", name)
 
 
 def _read_instance_bounds(fields: JSONFields) -> dict[str, tuple[str, ...]]:

@@ -16,6 +16,7 @@ from strongroom_node.takeover.converters.auth.enterprise import reject_workload_
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
 from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
+from strongroom_node.takeover.converters.structs import read_list_or_single
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -51,13 +52,13 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
         type=fields.text("role_type"),
         role_id=fields.text("role_id") or random_uuid(),
         bound_service_accounts=fields.texts("bound_service_accounts", "service_accounts"),
-        bound_projects=_read_bound(fields, "bound_projects", "project_id"),
+        bound_projects=read_list_or_single(fields, "bound_projects", "project_id"),
         add_group_aliases=fields.boolean("add_group_aliases"),
         max_jwt_exp=fields.seconds("max_jwt_exp") or JWT_TTL_SECONDS_DEFAULT,
         allow_gce_inference=fields.boolean("allow_gce_inference"),
-        bound_zones=_read_bound(fields, "bound_zones", "bound_zone"),
-        bound_regions=_read_bound(fields, "bound_regions", "bound_region"),
-        bound_instance_groups=_read_bound(fields, "bound_instance_groups", "bound_instance_group"),
+        bound_zones=read_list_or_single(fields, "bound_zones", "bound_zone"),
+        bound_regions=read_list_or_single(fields, "bound_regions", "bound_region"),
+        bound_instance_groups=read_list_or_single(fields, "bound_instance_groups", "bound_instance_group"),
         bound_labels=fields.text_map("bound_labels"),
         token=read_token_params(fields, *LEGACY_LIMITS),
     )
@@ -65,12 +66,6 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
         raise Omitted(f"its type is not supported, or it has more than {roles.GROUPS_MAX} instance groups")
     with omit_on_error("its bindings or its max_jwt_exp are not valid here"):
         return roles.validate_role(role)
-
-
-def _read_bound(fields: JSONFields, name: str, legacy_name: str) -> tuple[str, ...]:
-    """Return a list of bound values. Its legacy field holds a single value."""
-    single_value = fields.text(legacy_name)
-    return fields.texts(name) or ((single_value,) if single_value else ())
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from strongroom_node.takeover.context import MountConverter, SourceLogin, Source
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
+from strongroom_node.takeover.converters.structs import is_true_or_absent
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -52,10 +53,7 @@ def convert(mount: SourceMount) -> None:
 def _read_config(item: Item, fields: JSONFields) -> Config:
     drop_root_schedule(item, fields)
     token = read_token_params(fields)
-    values: dict[str, Any] = {
-        name: fields.boolean(stored_name) or not fields.has(stored_name)
-        for name, stored_name in _TRUE_IF_ABSENT.items()
-    }
+    values: dict[str, Any] = {name: is_true_or_absent(fields, stored) for name, stored in _TRUE_IF_ABSENT.items()}
     values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
     values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # empty is not the default
     request = read_request(fields, config.PATHS, "config", *_FIELDS, stored_as=_GO_FIELDS, **values)

@@ -28,6 +28,7 @@ from strongroom_node.takeover.converters.engines.external.wal import (
 )
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import compute_due_time, read_rotation_times, schedule_rotation
+from strongroom_node.takeover.converters.structs import is_true_or_absent, read_list_or_single
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -84,7 +85,7 @@ def _read_connection(fields: JSONFields, now: float) -> Config:
         "allowed_roles": fields.texts("allowed_roles"),
         "root_rotation_statements": fields.texts("root_credentials_rotate_statements"),
         "password_policy": fields.text("password_policy"),
-        "verify_connection": fields.boolean("verify_connection") or not fields.has("verify_connection"),
+        "verify_connection": is_true_or_absent(fields, "verify_connection"),
         "skip_static_role_import_rotation": fields.boolean("skip_static_role_import_rotation"),
         "disable_automated_rotation": fields.boolean("disable_automated_rotation"),
         "rotation_period": times.period,
@@ -117,22 +118,16 @@ def _validate_statements(config: Config | None, *statement_lists: tuple[str, ...
                 parse_statements(statements, registry.load_plugin(config.plugin_name).dialect)
 
 
-def _read_statements(fields: JSONFields, name: str, *legacy_names: str) -> tuple[str, ...]:
-    """Read a list of statements, or else the single string of Vault before 0.10."""
-    statements = fields.object("statements")
-    legacy = statements.text(*legacy_names)
-    return statements.texts(name) or ((legacy,) if legacy else ())
-
-
 def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
     config = _find_connection(mount, item, fields.text("db_name"))
     fields.ignore("name")
+    statements = fields.object("statements")  # before Vault 0.10, each kind had one string
     role = Role(
         db_name=fields.text("db_name"),
-        creation_statements=_read_statements(fields, "creation", "creation_statements", "creation_statments"),
-        revocation_statements=_read_statements(fields, "revocation", "revocation_statements"),
-        renew_statements=_read_statements(fields, "renewal", "renew_statements"),
-        rollback_statements=_read_statements(fields, "rollback", "rollback_statements"),
+        creation_statements=read_list_or_single(statements, "creation", "creation_statements", "creation_statments"),
+        revocation_statements=read_list_or_single(statements, "revocation", "revocation_statements"),
+        renew_statements=read_list_or_single(statements, "renewal", "renew_statements"),
+        rollback_statements=read_list_or_single(statements, "rollback", "rollback_statements"),
         default_ttl=fields.seconds("default_ttl"),
         max_ttl=fields.seconds("max_ttl"),
         credential_config=_read_credential_config(fields),

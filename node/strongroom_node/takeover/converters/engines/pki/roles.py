@@ -7,7 +7,7 @@ from strongroom_node.engines.pki.paths.roles import validate_role
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.takeover.context import SourceMount
-from strongroom_node.takeover.converters.structs import read_struct
+from strongroom_node.takeover.converters.structs import is_true_or_absent, read_struct
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 
@@ -35,11 +35,11 @@ def _read_role(fields: JSONFields) -> Role:
         Role,
         allow_backdating=fields.text("not_before_bound") == "permit",  # only OpenBao accepts `not_before`
         allow_bare_domains=bool(fields.raw("allow_bare_domains", "allow_base_domain")),
-        allow_wildcard_certificates=_is_true_or_absent(fields, "allow_wildcard_certificates"),
+        allow_wildcard_certificates=is_true_or_absent(fields, "allow_wildcard_certificates"),
         allowed_domains=domains,
         allowed_ip_sans_cidr=tuple(map(_read_network, fields.objects("allowed_ip_sans_cidr"))),
         ext_key_usage=fields.texts("extended_key_usage_list"),
-        generate_lease=_is_true_or_absent(fields, "generate_lease"),
+        generate_lease=is_true_or_absent(fields, "generate_lease"),
         issuer_ref=fields.text("issuer"),
         key_bits=fields.integer("key_bits"),
         key_usage=_read_list(fields, "key_usage"),
@@ -54,11 +54,6 @@ def _read_role(fields: JSONFields) -> Role:
         ttl=int(fields.seconds("ttl_duration", "ttl", "lease")),
         unused_key_bits=0,
     )
-
-
-def _is_true_or_absent(fields: JSONFields, name: str) -> bool:
-    """Read a switch for something that all roles did before the switch existed."""
-    return fields.boolean(name) or not fields.has(name)
 
 
 def _read_list(fields: JSONFields, name: str) -> tuple[str, ...]:
