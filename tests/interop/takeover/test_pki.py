@@ -140,7 +140,7 @@ def hierarchy(source):
 
 
 def test_reads_return_what_they_did_before(server, hierarchy):
-    assert_identical_reads(server, hierarchy.reads, ignored=["authority_key_id"])
+    assert_identical_reads(server, hierarchy.reads)
     assert set(hierarchy.serials) <= set(server.list("pki/certs")["keys"])
     assert server.list_omitted("pki/") == {}
 

@@ -36,6 +36,7 @@ STORED: Final[Fields] = {
     "certificate": SIGNED["certificate"],
     "revocation_time": REVOCATION["revocation_time"],
     "issuer_id": _ISSUER_NAMES["issuer_id"],
+    "authority_key_id": SIGNED["authority_key_id"],
 }
 ISSUER: Final[Fields] = {**_ISSUER_NAMES, **_CERTIFICATE, "key_id": _KEY_NAMES["key_id"]}
 KEY: Final[Fields] = {

@@ -9,6 +9,8 @@ from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.formats import format_chain
 from strongroom_node.engines.pki.paths.revoke import describe_revocation
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.fields import Text
@@ -62,15 +64,22 @@ def _build_json_response(certificate: str, **more: Any) -> Response:
     return Response(data={"certificate": certificate, "revocation_time": 0, "revocation_time_rfc3339": "", **more})
 
 
+def _describe_authority_key_id(certificate: ParsedCertificate) -> dict[str, str]:
+    key_id = decode_authority_key_id(certificate.extensions)
+    return {"authority_key_id": key_id.hex(":")} if key_id else {}
+
+
 async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's certificate in a JSON response."""
-    return _build_json_response(_require_default_issuer(engine).pem)
+    issuer = _require_default_issuer(engine)
+    return _build_json_response(issuer.pem, **_describe_authority_key_id(issuer.certificate))
 
 
 async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's chain in a JSON response."""
-    text = "\n".join(format_chain(engine, _require_default_issuer(engine)))
-    return _build_json_response(text, ca_chain=text)
+    issuer = _require_default_issuer(engine)
+    text = "\n".join(format_chain(engine, issuer))
+    return _build_json_response(text, ca_chain=text, **_describe_authority_key_id(issuer.certificate))
 
 
 def _require_default_issuer(engine: PKIEngine) -> LoadedIssuer:
@@ -89,13 +98,12 @@ async def read_certificate(engine: PKIEngine, request: Request) -> Response | No
     text = _find_certificate_pem(engine, request)
     if text is None:
         return None
+    certificate = ParsedCertificate(parse_pem_blocks(text)[0].der)
+    details: dict[str, Any] = _describe_authority_key_id(certificate)
     serial = format_serial_key(parse_serial(request.fields["serial"]) or 0)
-    revocation = engine.view.get_checked(REVOKED + serial, records.decode_revoked)
-    return (
-        _build_json_response(text)
-        if revocation is None
-        else _build_json_response(text, **describe_revocation(revocation), issuer_id=revocation.issuer)
-    )
+    if (revocation := engine.view.get_checked(REVOKED + serial, records.decode_revoked)) is not None:
+        details |= {**describe_revocation(revocation), "issuer_id": revocation.issuer}
+    return _build_json_response(text, **details)
 
 
 async def read_certificate_der(engine: PKIEngine, request: Request) -> Response | None:

@@ -78,6 +78,7 @@ async def test_revoke_returns_after_the_crl_contains_the_entry(authority, issue)
     assert await read_revoked_serials(authority) == {parse_serial(first), parse_serial(second)}
     stored = await authority.body("read", f"cert/{first['serial_number']}")
     assert stored["revocation_time"] == revocation["revocation_time"]
+    assert stored["authority_key_id"] == first["authority_key_id"]
     listed = await authority.body("list", "certs/revoked")
     assert set(listed["keys"]) == {first["serial_number"], second["serial_number"]}
 
