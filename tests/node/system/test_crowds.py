@@ -61,7 +61,7 @@ async def measure(kind, count):
 @pytest.mark.parametrize("kind", CROWDS)
 async def test_work_between_yields_does_not_grow_with_the_records(kind, monkeypatch):
     monkeypatch.setattr(pacing, "SLICE_SECONDS", float("inf"))  # only the count ends a slice
-    for name in ("_MEMBERS_STEP", "_LEAVE_STEP"):
+    for name in ("_MEMBERSHIP_BATCH_SIZE", "_REMOVAL_BATCH_SIZE"):
         monkeypatch.setattr(group, name, 50)
     few, many = await measure(kind, RECORDS), await measure(kind, 2 * RECORDS)
     growth = {name: (calls - few[name]) / RECORDS for name, calls in many.items() if "revoke-prefix" not in name}

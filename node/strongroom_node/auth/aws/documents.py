@@ -138,7 +138,7 @@ def build_certificate(before: AWSCertificate | None, request: Request) -> AWSCer
     return AWSCertificate(pem=pem, type=kind)
 
 
-_LISTED, _ONE = CERTIFICATES.paths(
+_LIST_PATH, _ITEM_PATH = CERTIFICATES.paths(
     "config/certificate/{cert_name}",
     fields={
         "cert_name": Text("Name of the certificate."),
@@ -153,4 +153,4 @@ _LISTED, _ONE = CERTIFICATES.paths(
     help="Manage the certificates that verify identity documents.",
     list_help="List the configured certificates.",
 )
-PATHS = (replace(_LISTED, pattern="config/certificates"), _ONE)
+PATHS = (replace(_LIST_PATH, pattern="config/certificates"), _ITEM_PATH)

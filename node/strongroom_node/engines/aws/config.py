@@ -56,8 +56,8 @@ async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | 
 
 def _describe_root(root: RootConfig) -> dict[str, Any]:
     """Describe the root configuration, omitting the secret key."""
-    shown = {name: getattr(root, name) for name in _ROOT_FIELDS if name != "secret_key"}
-    return shown | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
+    response_data = {name: getattr(root, name) for name in _ROOT_FIELDS if name != "secret_key"}
+    return response_data | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
 
 
 def _parse_lease_times(_before: AWSLeaseConfig | None, request: Request) -> AWSLeaseConfig:

@@ -21,8 +21,8 @@ async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Resp
     if missing := find_missing_setting(role):
         raise BadRequest(missing)
     engine.system.connection().require()
-    make = create_user if role.credential_type == IAM_USER else create_session
-    response = await make(engine, request, name, role)
+    create_credentials = create_user if role.credential_type == IAM_USER else create_session
+    response = await create_credentials(engine, request, name, role)
     for field, credential_type in (("iam_tags", IAM_USER), ("mfa_serial_number", SESSION_TOKEN)):
         if getattr(role, field) and role.credential_type != credential_type:
             response.warn(f"the role's {field} has no effect: it is for credential_type {credential_type}")

@@ -41,7 +41,7 @@ USERNAME_TEMPLATE: Final = (
     '{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s" (unix_time) (random 15) }}{{ else }}{{ printf "vault-%s-%s-%s" '
     '(printf "%s-%s" (.DisplayName) (.PolicyName) | truncate 26) (unix_time) (random 20) }}{{ end }}'
 )
-_NO_NAME: Final = re.compile(r"[^\w+=,.@-]", re.ASCII)
+_NAME_GENERATION_FAILED: Final = re.compile(r"[^\w+=,.@-]", re.ASCII)
 
 _ROOT_CREDENTIAL_ERRORS: Final = frozenset(
     {
@@ -113,7 +113,7 @@ class AWSSecretsEngine(RootKeyEngine):
     def __init__(self, context: MountContext) -> None:
         """Initialize the mount without calling AWS."""
         super().__init__(context)
-        self.rotating = asyncio.Lock()
+        self.rotation_lock = asyncio.Lock()
         """Held during a static role's key rotation: concurrent rotations would delete each other's keys."""
 
     def get_root_config(self) -> RootConfig:
@@ -200,7 +200,7 @@ def _list_endpoints(root: RootConfig, service: str) -> list[tuple[str, str]]:
 
 def normalize_name(name: str) -> str:
     """Replace the characters that AWS does not allow in a name with underscores."""
-    return _NO_NAME.sub("_", name)
+    return _NAME_GENERATION_FAILED.sub("_", name)
 
 
 def render_name(template: str, display_name: str, role: str, kind: str, now: float) -> str:

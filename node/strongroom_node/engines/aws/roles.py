@@ -16,15 +16,15 @@ IAM_USER: Final = "iam_user"
 ASSUMED_ROLE: Final = "assumed_role"
 FEDERATION_TOKEN: Final = "federation_token"
 SESSION_TOKEN: Final = "session_token"
-_SESSIONS: Final = (ASSUMED_ROLE, FEDERATION_TOKEN, SESSION_TOKEN)
+_SESSION_TYPES: Final = (ASSUMED_ROLE, FEDERATION_TOKEN, SESSION_TOKEN)
 
-_TYPES_OF: Final = {
+_TYPES_BY_PARAMETER: Final = {
     "role_arns": (ASSUMED_ROLE,),
     "policy_arns": (IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN),
     "policy_document": (IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN),
     "iam_groups": (IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN),
-    "default_sts_ttl": _SESSIONS,
-    "max_sts_ttl": _SESSIONS,
+    "default_sts_ttl": _SESSION_TYPES,
+    "max_sts_ttl": _SESSION_TYPES,
     "user_path": (IAM_USER,),
     "permissions_boundary_arn": (IAM_USER,),
     "external_id": (ASSUMED_ROLE,),
@@ -44,12 +44,14 @@ def build_role(before: Role | None, request: Request) -> Role:
     kind = request.fields.get("credential_type") or (before.credential_type if before else "")
     if not kind:
         raise BadRequest("did not supply credential_type")
-    if kind not in (IAM_USER, *_SESSIONS):
-        raise BadRequest(f"unrecognized credential_type: {kind[:64]!r}, not one of {', '.join((IAM_USER, *_SESSIONS))}")
+    if kind not in (IAM_USER, *_SESSION_TYPES):
+        raise BadRequest(
+            f"unrecognized credential_type: {kind[:64]!r}, not one of {', '.join((IAM_USER, *_SESSION_TYPES))}"
+        )
     role = apply_request_fields(before or Role(credential_type=kind), request, credential_type=kind)
     if request.get("policy_document"):
         role = msgspec.structs.replace(role, policy_document=compact_policy(role.policy_document))
-    for name, kinds in _TYPES_OF.items():
+    for name, kinds in _TYPES_BY_PARAMETER.items():
         if getattr(role, name) and kind not in kinds:
             raise BadRequest(f"{name} is for credential_type {' and '.join(kinds)}, not for {kind}")
     _validate_role(role)

@@ -42,14 +42,14 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     keys, arn = parse_temporary_credentials(sts_response), sts_response.findtext(".//{*}Arn", "")
-    shown: dict[str, Any] = {
+    response_data: dict[str, Any] = {
         "access_key": keys.access_key,
         "secret_key": keys.secret_key,
         "security_token": keys.session_token,
         "session_token": keys.session_token,
         "ttl": int(intent.ttl),
     }
-    response = await intent.settle(shown | ({"arn": arn} if arn else {}))
+    response = await intent.settle(response_data | ({"arn": arn} if arn else {}))
     if intent.ttl < DURATION_SECONDS_MIN:
         response.warn(
             "these credentials outlast their lease: AWS requires a session duration of at least "
@@ -96,8 +96,8 @@ async def _collect_policies(engine: AWSSecretsEngine, role: Role) -> dict[str, s
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
     for group in role.iam_groups:
-        attached = await engine.list_iam("make", "ListAttachedGroupPolicies", GroupName=group)
-        arns += [policy.findtext("{*}PolicyArn", "") for policy in attached]
+        attached_policies = await engine.list_iam("make", "ListAttachedGroupPolicies", GroupName=group)
+        arns += [policy.findtext("{*}PolicyArn", "") for policy in attached_policies]
         for policy in await engine.list_iam("make", "ListGroupPolicies", GroupName=group):
             inline = await engine.call_iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
             documents.append(unquote(inline.findtext(".//{*}PolicyDocument", "")))

@@ -33,7 +33,9 @@ FIRST_KEY_DELAY_SECONDS: Final = 30.0
 CLOCK_SKEW_SECONDS: Final = 30.0
 """A key that is dated further in the future was created while a clock was ahead, and is due at once."""
 
-_NO_OTHER_ACCOUNT: Final = "a static role cannot be in another account; mount the engine again for that account."
+_CROSS_ACCOUNT_UNSUPPORTED: Final = (
+    "a static role cannot be in another account; mount the engine again for that account."
+)
 
 
 class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -55,13 +57,13 @@ class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 STATIC_ROLES: Final = Records("static-role/", StaticIAMRole, count_max=ROLES_MAX)
 
 
-def select_surplus_keys(keys: Sequence[tuple[str, str]], current: str, most: int) -> list[str]:
-    """Return the keys to delete so that at most `most` exist once a new one is created.
+def select_surplus_keys(keys: Sequence[tuple[str, str]], current: str, keys_max: int) -> list[str]:
+    """Return the keys to delete so that at most `keys_max` exist once a new one is created.
 
     The oldest keys are chosen first and `current` last. `keys` holds pairs of an AWS creation timestamp and a key ID.
     """
     oldest_first = [key for _, key in sorted(keys, key=lambda pair: (pair[1] == current, pair[0]))]
-    return oldest_first[: max(0, len(keys) - most + 1)]
+    return oldest_first[: max(0, len(keys) - keys_max + 1)]
 
 
 def build_role(before: StaticIAMRole | None, request: Request) -> StaticIAMRole:
@@ -118,7 +120,7 @@ async def _delete_record(engine: AWSSecretsEngine, name: str) -> None:
 
 async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | None:
     """Rotate the key if it is due. Return the due time if that is still in the future."""
-    async with engine.rotating:
+    async with engine.rotation_lock:
         role = STATIC_ROLES.get(engine.view, name)
         if role is None:
             return None
@@ -152,21 +154,24 @@ async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole)
     now = engine.system.now()
     with engine.view.transaction() as tx:
         stored = STATIC_ROLES.get(tx, name)
-        is_ours = stored is not None and (stored.username, stored.access_key) == (role.username, role.access_key)
-        if stored is not None and is_ours:
+        is_role_unchanged = stored is not None and (stored.username, stored.access_key) == (
+            role.username,
+            role.access_key,
+        )
+        if stored is not None and is_role_unchanged:
             changed = msgspec.structs.replace(
                 stored, access_key=access_key, secret_key=secret_key, previous_key=stored.access_key, changed_at=now
             )
             STATIC_ROLES.put(tx, name, stored, changed)
             engine.system.schedule(tx, TASK.name, name, now + stored.rotation_period)
     await tx.commit()
-    if not is_ours:  # the role was deleted meanwhile
+    if not is_role_unchanged:  # the role was deleted meanwhile
         await _delete_key(engine, role.username, access_key)
 
 
 async def _delete_role_and_keys(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Delete the keys created for a role, then the role. The IAM user remains."""
-    async with engine.rotating:  # a concurrent rotation would leave its new key in AWS
+    async with engine.rotation_lock:  # a concurrent rotation would leave its new key in AWS
         role = STATIC_ROLES.find(engine, request)
         if role is not None:
             for key in filter(None, (role.access_key, role.previous_key)):
@@ -220,9 +225,9 @@ PATHS = (
                 "Maximum number of keys: 2, or 1 to delete the old key before creating the new one.", default=KEYS_MAX
             ),
             # Ignoring these would rotate the keys of a user with the same name in the mount's own account.
-            "assume_role_arn": Unsupported(_NO_OTHER_ACCOUNT, default=""),
-            "assume_role_session_name": Unsupported(_NO_OTHER_ACCOUNT, default=""),
-            "external_id": Unsupported(_NO_OTHER_ACCOUNT, default=""),
+            "assume_role_arn": Unsupported(_CROSS_ACCOUNT_UNSUPPORTED, default=""),
+            "assume_role_session_name": Unsupported(_CROSS_ACCOUNT_UNSUPPORTED, default=""),
+            "external_id": Unsupported(_CROSS_ACCOUNT_UNSUPPORTED, default=""),
         },
         write=_write,
         delete=_delete_role_and_keys,

@@ -68,8 +68,8 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     key = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
-    shown = {field: iam_response.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
-    return await intent.settle({**shown, "security_token": None, "session_token": None})
+    response_data = {field: iam_response.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
+    return await intent.settle({**response_data, "security_token": None, "session_token": None})
 
 
 async def _send_creation_call(
@@ -89,16 +89,19 @@ async def _send_creation_call(
 
 def plan_creation_calls(user: str, name: str, role: Role) -> Iterator[_Call]:
     """Yield the calls that create a user, in order. The key comes last, once the user has its permissions."""
-    named = {"UserName": user}
-    more = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
-    yield "CreateUser", named | {"Path": role.user_path or "/"} | more | encode_tags(role.iam_tags)
+    user_parameter = {"UserName": user}
+    boundary_parameter = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
+    yield (
+        "CreateUser",
+        user_parameter | {"Path": role.user_path or "/"} | boundary_parameter | encode_tags(role.iam_tags),
+    )
     for arn in role.policy_arns:
-        yield "AttachUserPolicy", named | {"PolicyArn": arn}
+        yield "AttachUserPolicy", user_parameter | {"PolicyArn": arn}
     if role.policy_document:
-        yield "PutUserPolicy", named | {"PolicyName": name, "PolicyDocument": role.policy_document}
+        yield "PutUserPolicy", user_parameter | {"PolicyName": name, "PolicyDocument": role.policy_document}
     for group in role.iam_groups:
-        yield "AddUserToGroup", named | {"GroupName": group}
-    yield "CreateAccessKey", named
+        yield "AddUserToGroup", user_parameter | {"GroupName": group}
+    yield "CreateAccessKey", user_parameter
 
 
 def encode_tags(tags_by_name: dict[str, str]) -> dict[str, str]:
@@ -113,7 +116,7 @@ def encode_tags(tags_by_name: dict[str, str]) -> dict[str, str]:
 _Attachment = tuple[str, str, str, str]
 """The action that lists them, the path of a member's ID, the action that removes one, and its parameter for the ID."""
 
-_OUR_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
+_ROLE_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
     ("ListAccessKeys", "{*}AccessKeyId", "DeleteAccessKey", "AccessKeyId"),
     ("ListGroupsForUser", "{*}GroupName", "RemoveUserFromGroup", "GroupName"),
     ("ListUserPolicies", ".", "DeleteUserPolicy", "PolicyName"),
@@ -121,7 +124,7 @@ _OUR_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
 )
 """What a role attaches to a user, which AWS requires to be removed first. Keys come first, to cut off access."""
 
-_OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
+_SELF_CREATED_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
     ("ListMFADevices", "{*}SerialNumber", "DeactivateMFADevice", "SerialNumber"),
     ("ListSigningCertificates", "{*}CertificateId", "DeleteSigningCertificate", "CertificateId"),
     ("ListSSHPublicKeys", "{*}SSHPublicKeyId", "DeleteSSHPublicKey", "SSHPublicKeyId"),
@@ -137,7 +140,7 @@ _OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
 
 async def _delete_user(engine: AWSSecretsEngine, user: str, created_at: float) -> None:
     """Delete a user and everything attached to it. Raises Unavailable while a new user may not be visible yet."""
-    for attachment in _OUR_ATTACHMENTS:
+    for attachment in _ROLE_ATTACHMENTS:
         await _remove_attachments(engine, user, attachment)
     try:
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
@@ -157,7 +160,7 @@ async def _delete_self_created_credentials(engine: AWSSecretsEngine, user: str) 
     """
     with suppress(AWSErrorResponse, SystemRejected):
         await _delete_if_exists(engine, "DeleteLoginProfile", UserName=user)
-    for attachment in _OWN_CREDENTIALS:
+    for attachment in _SELF_CREATED_CREDENTIALS:
         with suppress(AWSErrorResponse, SystemRejected):
             await _remove_attachments(engine, user, attachment)
 

@@ -52,7 +52,7 @@ def plan_grants(application: Application, role: Role) -> Application:
     """Return the application with a role's assignments and groups added to those that it may have."""
     assignment_ids = (
         *application.assignment_ids,
-        *(build_assignment_id(application, each) for each in role.azure_roles),
+        *(build_assignment_id(application, grant) for grant in role.azure_roles),
     )
     group_ids = (*application.group_ids, *(group.object_id for group in role.azure_groups))
     return replace(
@@ -67,8 +67,8 @@ def build_assignment_id(application: Application, grant: AzureRoleGrant) -> str:
     """Derive the ID of a role assignment from the application's random name, so no other assignment can have it."""
     scope, definition = grant.scope.strip("/"), grant.role_id.rpartition("/")[2]
     guid = uuid.uuid5(uuid.NAMESPACE_URL, f"{application.name}/{definition}/{scope}".lower())
-    derived = f"/{scope}".rstrip("/") + f"{AUTHORIZATION}/roleAssignments/{guid}"
-    return application.imported_assignments.get(derived.lower(), derived)
+    derived_id = f"/{scope}".rstrip("/") + f"{AUTHORIZATION}/roleAssignments/{guid}"
+    return application.imported_assignments.get(derived_id.lower(), derived_id)
 
 
 async def create_application(
@@ -85,8 +85,8 @@ async def create_application(
     except CloudError as error:
         if error.code != _QUOTA_EXCEEDED:
             raise
-        advice = "deleted applications count for 30 days unless their role has permanently_delete=true"
-        raise BadRequest(f"{error} ({advice})") from None
+        hint = "deleted applications count for 30 days unless their role has permanently_delete=true"
+        raise BadRequest(f"{error} ({hint})") from None
     return replace(application, principal_id=require_text(principal, "id"))
 
 
@@ -97,12 +97,14 @@ async def _register(
 
     async def upsert() -> dict[str, Any]:
         options = {"json": _describe(application, role), "headers": {"Prefer": "create-if-missing"}}
-        created = await client.call_graph("PATCH", _locate(application), operation="create an application", **options)
+        created = await client.call_graph(
+            "PATCH", _build_application_path(application), operation="create an application", **options
+        )
         if not created and not is_repeated:  # a 204: the application is not ours, and must not be deleted
             raise BadRequest(f"Azure has an application {application.name} already")
         return created
 
-    return await send(upsert) or await _read_new_object(client, _locate(application))
+    return await send(upsert) or await _read_new_object(client, _build_application_path(application))
 
 
 async def _create_principal(
@@ -116,7 +118,7 @@ async def _create_principal(
     except CloudError as error:
         if not is_repeated or error.code != _DUPLICATE:
             raise
-    return await _read_new_object(client, _locate_principal(application))
+    return await _read_new_object(client, _build_principal_path(application))
 
 
 async def _read_new_object(client: AzureClient, path: str) -> dict[str, Any]:
@@ -138,7 +140,9 @@ async def add_grants(client: AzureClient, send: SendChange, application: Applica
         build_assignment_id(application, grant): partial(_assign_role, client, application, grant)
         for grant in role.azure_roles
     }
-    calls |= {each.object_id: partial(_add_member, client, application, each.object_id) for each in role.azure_groups}
+    calls |= {
+        group.object_id: partial(_add_member, client, application, group.object_id) for group in role.azure_groups
+    }
     for call in calls.values():
         await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating, deadline=deadline)
     return replace(application, granted_ids=tuple(dict.fromkeys((*application.granted_ids, *calls))))
@@ -146,7 +150,7 @@ async def add_grants(client: AzureClient, send: SendChange, application: Applica
 
 async def find_application(client: AzureClient, application: Application) -> Application | None:
     """Return the application with its IDs, or None if Azure does not show it."""
-    graph_object = await client.find_graph(_locate(application), operation="read an application")
+    graph_object = await client.find_graph(_build_application_path(application), operation="read an application")
     if graph_object is None or application.object_id not in {"", graph_object.get("id")}:
         return None  # another ID is a different application, which took the name after ours was deleted
     application = replace(
@@ -154,13 +158,13 @@ async def find_application(client: AzureClient, application: Application) -> App
     )
     if application.principal_id:
         return application
-    principal = await client.find_graph(_locate_principal(application), operation="read a service principal")
+    principal = await client.find_graph(_build_principal_path(application), operation="read a service principal")
     return application if principal is None else replace(application, principal_id=require_text(principal, "id"))
 
 
 async def remove_grants(client: AzureClient, application: Application) -> bool:
     """Delete the role assignments and group memberships, and return whether Azure confirmed all of them."""
-    removals = {each: partial(_delete_assignment, client, each) for each in application.assignment_ids}
+    removals = {object_id: partial(_delete_assignment, client, object_id) for object_id in application.assignment_ids}
     for group_id in application.group_ids if application.principal_id else ():
         removals[group_id] = partial(_remove_member, client, application, group_id)
     is_complete = True
@@ -205,11 +209,11 @@ def _is_application_unknown(error: CloudError) -> bool:
     return (error.status in {400, 403, 404} and error.code != _QUOTA_EXCEEDED) or azure_passwords.is_conflict(error)
 
 
-def _locate(application: Application) -> str:
+def _build_application_path(application: Application) -> str:
     return f"/applications(uniqueName='{application.name}')"
 
 
-def _locate_principal(application: Application) -> str:
+def _build_principal_path(application: Application) -> str:
     return f"/servicePrincipals(appId={quote_segment(quote_odata(application.client_id))})"
 
 
@@ -257,7 +261,7 @@ async def _remove_member(client: AzureClient, application: Application, group_id
 
 
 async def _delete_objects(client: AzureClient, application: Application) -> Deletion:
-    """Delete the application first: that ends all logins, and Azure deletes the service principal with it."""
+    """Delete the application first: that blocks logins, and Azure deletes the service principal with it."""
     if not application.object_id:
         return Deletion(is_application_deleted=False, is_complete=False)
     path = f"/applications/{quote_segment(application.object_id)}"
@@ -282,8 +286,8 @@ async def _delete_object(client: AzureClient, path: str, operation: str) -> bool
     """Delete a Graph object, and return whether Azure had it."""
     call = partial(client.call_graph, "DELETE", path, operation=operation)
     deadline = client.rest.compute_deadline(azure_passwords.CONFLICT_TIMEOUT_SECONDS)
-    retrying = client.rest.retry_until_consistent(call, is_pending=azure_passwords.is_conflict, deadline=deadline)
-    return await _delete(retrying) is not None
+    retried_call = client.rest.retry_until_consistent(call, is_pending=azure_passwords.is_conflict, deadline=deadline)
+    return await _delete(retried_call) is not None
 
 
 async def _delete(call: Awaitable[dict[str, Any]]) -> dict[str, Any] | None:

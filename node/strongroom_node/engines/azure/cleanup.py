@@ -72,16 +72,18 @@ async def clean_up(engine: AzureSecretsEngine, name: str) -> None:
 
 async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Application, role: Role) -> None:
     planned = applications.plan_grants(replace(application, assignment_ids=(), group_ids=()), role)
-    planned_ids = {each.lower() for each in (*planned.assignment_ids, *planned.group_ids)}  # scopes ignore case
+    planned_ids = {grant_id.lower() for grant_id in (*planned.assignment_ids, *planned.group_ids)}  # scopes ignore case
     planned = replace(planned, granted_ids=(*planned.assignment_ids, *planned.group_ids))
-    surplus = replace(
+    surplus_grants = replace(
         application,
-        assignment_ids=tuple(each for each in application.assignment_ids if each.lower() not in planned_ids),
-        group_ids=tuple(each for each in application.group_ids if each.lower() not in planned_ids),
+        assignment_ids=tuple(
+            grant_id for grant_id in application.assignment_ids if grant_id.lower() not in planned_ids
+        ),
+        group_ids=tuple(grant_id for grant_id in application.group_ids if grant_id.lower() not in planned_ids),
     )
     client = engine.get_client()
     with engine.system.connection().asking("remove"):
-        is_complete = await applications.remove_grants(client, surplus)
+        is_complete = await applications.remove_grants(client, surplus_grants)
     if is_complete or engine.system.now() >= application.changed_at + SECOND_PASS_SECONDS:
         await _finish(engine, application.name, planned)
 

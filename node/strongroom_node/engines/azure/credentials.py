@@ -131,19 +131,19 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
     """Delete a lease's application or password. Raises Unavailable while a new one may not be visible yet."""
     lease = msgspec.convert(request.secret_data, AzureLease)
     if lease.application is not None:
-        was_found = await cleanup.delete_application(engine, lease.application)
+        did_exist = await cleanup.delete_application(engine, lease.application)
     else:
         client = engine.get_client()
         async with engine.get_password_lock(lease.object_id):
             with engine.system.connection().asking("remove"):
-                was_found = await azure_passwords.remove_password(
+                did_exist = await azure_passwords.remove_password(
                     client, lease.object_id, lease.password_name, lease.key_id
                 )
                 if lease.has_duplicates:
                     await azure_passwords.remove_duplicates(client, lease.object_id, lease.password_name, lease.key_id)
-        if not was_found:
+        if not did_exist:
             cleanup.require_same_tenant(engine, lease.tenant_id)
-    if not was_found and engine.system.now() < lease.created_at + REPLICATION_SECONDS:
+    if not did_exist and engine.system.now() < lease.created_at + REPLICATION_SECONDS:
         raise Unavailable("Azure does not show the new credentials yet; retry their revocation in a minute")
     return None
 

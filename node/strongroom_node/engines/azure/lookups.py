@@ -37,8 +37,8 @@ async def _resolve_grant(client: AzureClient, subscription_id: str, grant: Azure
         role_id = role_id if "/" in role_id else f"{definitions}/{role_id}"
         if not role_id.lower().rpartition("/")[0].endswith(f"{AUTHORIZATION}/roleDefinitions".lower()):
             raise BadRequest(missing)
-        reading = client.call_arm("GET", role_id, AUTHORIZATION_API_VERSION, operation="read a role definition")
-        definition = await _require(reading, missing)
+        lookup = client.call_arm("GET", role_id, AUTHORIZATION_API_VERSION, operation="read a role definition")
+        definition = await _require(lookup, missing)
     else:
         options = {
             "operation": "find a role definition",
@@ -52,8 +52,8 @@ async def _resolve_grant(client: AzureClient, subscription_id: str, grant: Azure
 
 async def _resolve_group(client: AzureClient, group: AzureGroup) -> AzureGroup:
     if group.object_id:
-        reading = client.call_graph("GET", f"/groups/{quote_segment(group.object_id)}", operation="read a group")
-        group_object = await _require(reading, f"no group found for object_id: '{group.object_id[:256]}'")
+        lookup = client.call_graph("GET", f"/groups/{quote_segment(group.object_id)}", operation="read a group")
+        group_object = await _require(lookup, f"no group found for object_id: '{group.object_id[:256]}'")
     else:
         query = {"$filter": f"displayName eq {quote_odata(group.group_name)}"}
         matches = await client.list_graph("/groups", operation="find a group", query=query)
@@ -61,10 +61,10 @@ async def _resolve_group(client: AzureClient, group: AzureGroup) -> AzureGroup:
     return AzureGroup(group_name=require_text(group_object, "displayName"), object_id=require_text(group_object, "id"))
 
 
-async def _require(reading: Awaitable[dict[str, Any]], missing: str) -> dict[str, Any]:
+async def _require(lookup: Awaitable[dict[str, Any]], missing: str) -> dict[str, Any]:
     """Return an object, or raise BadRequest with `missing` if its ID is unknown or malformed."""
     try:
-        return await reading
+        return await lookup
     except CloudError as error:
         if error.status not in {400, 404}:
             raise

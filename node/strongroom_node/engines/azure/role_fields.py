@@ -90,7 +90,7 @@ def _parse_list(text: str, kind: type[T], noun: str) -> tuple[T, ...]:
         if len(items) > GRANTS_MAX:
             raise BadRequest(f"a role has at most {GRANTS_MAX} Azure {noun}")
         return tuple(
-            msgspec.convert({key.lower(): value for key, value in each.items() if value}, kind) for each in items
+            msgspec.convert({key.lower(): value for key, value in item.items() if value}, kind) for item in items
         )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise BadRequest(f"error parsing Azure {noun}: {error}") from None

@@ -111,8 +111,8 @@ async def _delete_applications(engine: AzureSecretsEngine) -> None:
             with engine.view.transaction() as tx:
                 role = ROLES.get(tx, application.role) if application.role else None
                 if role is not None and role.application_name == name:
-                    detached = replace(role, application_name="", application_object_id="", client_id="")
-                    ROLES.put(tx, application.role, role, detached)
+                    detached_role = replace(role, application_name="", application_object_id="", client_id="")
+                    ROLES.put(tx, application.role, role, detached_role)
                     cleanup.put_pending(engine, tx, APPLICATIONS.get(tx, name) or application)
             await tx.commit()
             try:

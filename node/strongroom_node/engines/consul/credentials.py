@@ -78,8 +78,8 @@ async def _create_token(
         if response.status not in {200, 400, 500}:
             raise build_rejection(response, config)
     if response.status != 200:
-        is_certain = response.status == 400 or b"No such ACL" in response.body
-        error = TokenRejected if is_certain else BadRequest
+        is_definite_rejection = response.status == 400 or b"No such ACL" in response.body
+        error = TokenRejected if is_definite_rejection else BadRequest
         raise error(f"Consul did not create the token: {describe_failure(response, config)}")
     token = _decode_object(response)
     if token.get("AccessorID") != body["AccessorID"] or "SecretID" not in token:

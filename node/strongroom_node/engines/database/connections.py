@@ -97,8 +97,8 @@ _DETAILS: Final = tuple(
 
 def describe_connection(config: Config) -> dict[str, Any]:
     """Describe a connection, omitting passwords and private keys."""
-    always = ("tls", "insecure_tls") if config.host else ("connection_url",)
-    details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name in always}
+    address_fields = ("tls", "insecure_tls") if config.host else ("connection_url",)
+    details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name in address_fields}
     if config.max_connection_lifetime:  # Terraform expects a string here
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
     if config.written_username != "":
@@ -151,11 +151,11 @@ def _require_same_server(before: Config, after: Config) -> None:
     Changing to such a plugin would therefore lift the protection. Without `hide_root`, a Redis server may change its
     port, for which Terraform does not send the password again.
     """
-    advice = "provide the password too, because the stored one is never sent to another host"
+    hint = "provide the password too, because the stored one is never sent to another host"
     if before.hide_root and parse_address(before).address.hosts != parse_address(after).address.hosts:
-        raise BadRequest(f"hide_root is set: {advice}")
+        raise BadRequest(f"hide_root is set: {hint}")
     if before.host and before.host != after.host:
-        raise BadRequest(f"host has changed: {advice}")
+        raise BadRequest(f"host has changed: {hint}")
 
 
 def _choose_credentials(
@@ -217,11 +217,11 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         CONFIGS.put(tx, name, before, config)
         if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
             now = engine.system.now()
-            at = config.rotation_times.compute_after_step(config.root, now)
+            next_rotation = config.rotation_times.compute_after_step(config.root, now)
             task = engine.system.task(ROTATE.name, name)
             if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
-                at = min(at or task.at, task.at)  # `root-creds` may have disclosed the password
-            engine.system.schedule(tx, ROTATE.name, name, at, name)
+                next_rotation = min(next_rotation or task.at, task.at)  # `root-creds` may have disclosed the password
+            engine.system.schedule(tx, ROTATE.name, name, next_rotation, name)
     await tx.commit()
     await engine.system.retry_removals(name)
     warnings.append(check_password_policy(engine.system, config.password_policy))
@@ -253,15 +253,18 @@ def _build_server_change_warning(before: Config | None, config: Config) -> str:
     if before is None:
         return ""
     try:
-        old, new = (parse_address(each).address for each in (before, config))
+        old_address, new_address = (parse_address(connection).address for connection in (before, config))
     except BadRequest:  # an earlier release accepted that URL, and this write may be the fix
         return ""
-    if not set(old.hosts).isdisjoint(new.hosts) or set(old.formatted_hosts.split(",")) <= set(config.moved_from):
+    if not set(old_address.hosts).isdisjoint(new_address.hosts) or set(old_address.formatted_hosts.split(",")) <= set(
+        config.moved_from
+    ):
         return ""
     return (
-        f"users that were created on {old.formatted_hosts} will be removed from {new.formatted_hosts} only: "
+        f"users that were created on {old_address.formatted_hosts} "
+        f"will be removed from {new_address.formatted_hosts} only: "
         "if the old server stays in use, write its connection_url again and revoke their leases first; otherwise write "
-        f"moved_from={old.formatted_hosts}"
+        f"moved_from={old_address.formatted_hosts}"
     )
 
 
@@ -297,7 +300,7 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
 
 async def _reset_connection(engine: DatabaseEngine, request: Request) -> Response | None:
     """Close a connection's session and retry its pending revocations. The next operation reconnects."""
-    engine.get_database(CONFIGS.key(request), even_removed=True)
+    engine.get_database(CONFIGS.key(request), include_deleted=True)
     engine.evict_connection(CONFIGS.key(request))
     await engine.system.retry_removals(CONFIGS.key(request))
     return None

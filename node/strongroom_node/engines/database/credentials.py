@@ -37,9 +37,9 @@ SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
 
 
-def format_expiration(at: float) -> str:
+def format_expiration(expires_at: float) -> str:
     """Format a user's expiry time as Vault does for `{{expiration}}`, adding the grace period."""
-    return time.strftime("%Y-%m-%d %H:%M:%S+0000", time.gmtime(at + EXPIRY_GRACE_SECONDS))
+    return time.strftime("%Y-%m-%d %H:%M:%S+0000", time.gmtime(expires_at + EXPIRY_GRACE_SECONDS))
 
 
 async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -176,7 +176,7 @@ async def _resolve_renewal_ttls(engine: DatabaseEngine, request: Request) -> Res
 async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
     """Update the user's expiry time in the database."""
     data = request.secret_data
-    role, database = _find_user_role(engine, data), engine.get_database(data["db_name"], even_removed=True)
+    role, database = _find_user_role(engine, data), engine.get_database(data["db_name"], include_deleted=True)
     role_statements = () if role is None else role.renew_statements
     statements = parse_statements(role_statements or [database.plugin.renew_statement], database.plugin.dialect)
     if statements:
@@ -200,7 +200,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for request in requests:
         by_connection.setdefault(request.secret_data["db_name"], []).append(request.secret_data)
     for connection, users in by_connection.items():
-        database = engine.get_database(connection, even_removed=True)
+        database = engine.get_database(connection, include_deleted=True)
         batch = []
         for user in users:
             if not (user.get("mark") or _is_owned_by_lease(engine.view, connection, user)):

@@ -51,7 +51,7 @@ class Database:
         self.plugin = plugin
         self._address = address
         self._connection = connection
-        self._turn = asyncio.Lock()
+        self._session_lock = asyncio.Lock()
         self._check = asyncio.Lock()  # serializes test logins, so at most two sessions are open
         self._server: ServerInfo | None = None
         self._session: DatabaseSession | None = None
@@ -96,7 +96,7 @@ class Database:
         with self._connection().waiting():
             try:
                 async with asyncio.timeout_at(deadline):
-                    await self._turn.acquire()
+                    await self._session_lock.acquire()
             except TimeoutError:
                 raise Unavailable(
                     f"the database is busy: its session was not available within {seconds:.0f} s"
@@ -112,7 +112,7 @@ class Database:
             self._used_at = time.monotonic()
             if self._is_closed:
                 self._abort_session()
-            self._turn.release()
+            self._session_lock.release()
 
     async def _run_operation(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
         with self._connection().asking(operation):
@@ -197,9 +197,9 @@ class Database:
         if (
             self._session is not None
             and time.monotonic() > self._used_at + IDLE_TIMEOUT_SECONDS
-            and not self._turn.locked()
+            and not self._session_lock.locked()
         ):
-            async with self._turn:
+            async with self._session_lock:
                 session, self._session = self._session, None
                 if session is not None:
                     await session.close()
@@ -207,5 +207,5 @@ class Database:
     def close(self) -> None:
         """Close the session once the change in flight and all queued changes have finished."""
         self._is_closed = True
-        if not self._turn.locked():
+        if not self._session_lock.locked():
             self._abort_session()

@@ -37,10 +37,10 @@ class DatabaseEngine(Engine):
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
         self._running = BackgroundTasks()
-        self._next: tuple[str, str] | None = None
+        self._next_password: tuple[str, str] | None = None
         """A pregenerated password under the default policy, with its SCRAM verifier."""
         self._is_closed = False
-        self.resting: dict[str, str] = {}
+        self.suspended_roles: dict[str, str] = {}
         """Static roles whose connection is missing or no longer allows them, with the reason that was logged."""
 
     @property
@@ -48,19 +48,19 @@ class DatabaseEngine(Engine):
         """Return the prefix of user marks; the lease ID follows it. Other mounts may share the database."""
         return f"strongroom {self.mount.accessor} lease "
 
-    def get_config(self, name: str, *, even_removed: bool = False) -> Config:
+    def get_config(self, name: str, *, include_deleted: bool = False) -> Config:
         """Return a connection's configuration. Raises ConnectionNotConfigured for an unknown name."""
         config = CONFIGS.get(self.view, name)
-        if config is None and even_removed:
+        if config is None and include_deleted:
             config = REMOVED.get(self.view, name)
         if config is None:
             self.evict_connection(name)
             raise ConnectionNotConfigured(format_multierror(f'failed to find entry for connection with name: "{name}"'))
         return config
 
-    def get_database(self, name: str, *, even_removed: bool = False) -> Database:
+    def get_database(self, name: str, *, include_deleted: bool = False) -> Database:
         """Return the cached `Database` of a connection. Raises BadRequest for an unknown name."""
-        config = self.get_config(name, even_removed=even_removed)
+        config = self.get_config(name, include_deleted=include_deleted)
         cached = self._databases.get(name)
         if cached is None or cached[0] != _extract_session_config(config):
             self.evict_connection(name)
@@ -96,8 +96,8 @@ class DatabaseEngine(Engine):
     def generate_user_password(self, credential_config: Mapping[str, str], config: Config) -> tuple[str, str]:
         """Return a password for a new user, and its SCRAM verifier if one was precomputed."""
         uses_default_policy = not (credential_config.get("password_policy") or config.password_policy)
-        if uses_default_policy and self._next is not None:
-            precomputed, self._next = self._next, None
+        if uses_default_policy and self._next_password is not None:
+            precomputed, self._next_password = self._next_password, None
             return precomputed
         return self.generate_password(credential_config, config), ""
 
@@ -108,13 +108,13 @@ class DatabaseEngine(Engine):
 
     def precompute_next_password(self) -> None:
         """Generate and hash the next user's password in the background."""
-        if self._next is None and "hashing" not in self._running and not self._is_closed:
+        if self._next_password is None and "hashing" not in self._running and not self._is_closed:
             self._running.begin("hashing", self._hash_next_password())
 
     async def _hash_next_password(self) -> None:
         password = self.system.generate_password("")
         with suppress(RequestError):  # the thread pool's queue is full
-            self._next = password, await self.system.run_blocking(compute_scram_verifier, password)
+            self._next_password = password, await self.system.run_blocking(compute_scram_verifier, password)
 
     async def render_statements(
         self,

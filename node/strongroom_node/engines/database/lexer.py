@@ -42,14 +42,14 @@ class Dialect:
     has_nested_comments: bool
 
 
-def _define_quoting(opening: str, *, escapes_quote: bool = False) -> tuple[str, Quoting]:
-    quote = opening[-1]
+def _define_quoting(opening_quote: str, *, escapes_quote: bool = False) -> tuple[str, Quoting]:
+    quote = opening_quote[-1]
     parts = [rf"[^{quote}\\]++", r"\\."] if escapes_quote else [f"[^{quote}]++"]
     parts.append(quote * 2)
-    if opening == "E'":
+    if opening_quote == "E'":
         parts.append(r"'[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:\s|--[^\n\r]*+)*'")  # continued on the next line
     body = re.compile(f"(?:{'|'.join(parts)})*", re.DOTALL)  # possessive groups are broken before Python 3.11.5
-    return opening, Quoting(body, has_escapes=escapes_quote or opening.startswith("U&"))
+    return opening_quote, Quoting(body, has_escapes=escapes_quote or opening_quote.startswith("U&"))
 
 
 _PLACEHOLDER: Final = re.compile(r"(?P<placeholder>\{\{ *+\.?[A-Za-z_][\w.-]*+ *+\}\})")
@@ -77,7 +77,7 @@ MYSQL: Final = Dialect(
 PLAIN_TEXT: Final = Dialect("", _PLACEHOLDER, {}, has_nested_comments=False)
 """For databases without SQL: each text is one statement, and values are inserted without escaping."""
 
-_COMMENT_MARK: Final = re.compile(r"/\*|\*/")
+_COMMENT_DELIMITER: Final = re.compile(r"/\*|\*/")
 _PASSWORD_CLAUSE: Final = re.compile(
     r"""\b(?:PASSWORD|IDENTIFIED\s++(?:WITH\s++\S++\s++)?BY)\s*+(?:[(=]\s*+)?(?:E?'++|U&'|"|\$\w*+\$)\Z""",
     re.IGNORECASE,
@@ -111,14 +111,14 @@ class DollarQuoted:
     """The content of a dollar-quoted string."""
 
     tag: str
-    pieces: tuple["Fragment", ...]
+    fragments: tuple["Fragment", ...]
 
 
 Fragment = str | Placeholder | DollarQuoted
 
 
 def split_statements(text: str, dialect: Dialect) -> list[tuple[str, tuple[Fragment, ...]]]:
-    """Return each statement's beginning without comments, and its pieces. Raises StatementInvalid."""
+    """Return each statement's beginning without comments, and its fragments. Raises StatementInvalid."""
     scanner = _Scanner(text, dialect, depth=0)
     scanner.scan()
     scanner.end_statement()
@@ -138,7 +138,7 @@ class _Scanner:
         """The first and the last code of the current statement."""
 
     def scan(self) -> list[Fragment]:
-        """Scan the whole text, and return the pieces after the last complete statement."""
+        """Scan the whole text, and return the fragments after the last complete statement."""
         position = 0
         while token := self._dialect.tokens.search(self._text, position):
             self._add_code(self._text[position : token.start()])
@@ -178,10 +178,10 @@ class _Scanner:
             end = self._text.find("*/", start)
             return len(self._text) if end < 0 else end + 2
         level = 1
-        for mark in _COMMENT_MARK.finditer(self._text, start):
-            level += 1 if mark[0] == "/*" else -1
+        for delimiter in _COMMENT_DELIMITER.finditer(self._text, start):
+            level += 1 if delimiter[0] == "/*" else -1
             if not level:
-                return mark.end()
+                return delimiter.end()
         return len(self._text)
 
     def _consume_quoted(self, token: re.Match[str]) -> int:
@@ -234,8 +234,8 @@ class _Scanner:
             self._add_code(content[position : match.start()])
             position = match.end()
             is_password = self._tail.endswith(("'", '"', "$")) and bool(_PASSWORD_CLAUSE.search(self._tail))
-            is_whole = content[position : position + 1] in {"", "'"}
-            is_role_password = is_password and is_whole and bool(_ROLE_STATEMENT.search(self._tail))
+            is_entire_string = content[position : position + 1] in {"", "'"}
+            is_role_password = is_password and is_entire_string and bool(_ROLE_STATEMENT.search(self._tail))
             self._fragments.append(Placeholder(match[0][2:-2], quote, has_escapes, is_password, is_role_password))
             self._record_context("?")
         self._add_code(content[position:])

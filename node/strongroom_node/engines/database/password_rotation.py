@@ -51,8 +51,8 @@ class PasswordRotation:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
         self._old = passwords.turn
         if passwords.next and passwords.refusals and self._old.password:  # the user is known not to have `next`
-            refused, passwords = passwords, replace(passwords, next="", refusals=0)
-            await self.store(refused, passwords)
+            rejected_passwords, passwords = passwords, replace(passwords, next="", refusals=0)
+            await self.store(rejected_passwords, passwords)
         self._is_resumed = bool(passwords.next)
         try:
             return await rotate(passwords, self, self._engine.system.now)

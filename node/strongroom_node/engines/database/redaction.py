@@ -12,8 +12,8 @@ _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 
 
-def redact_message(message: str, written: str, known: Collection[str], secrets: Collection[str]) -> str:
-    """Redact secrets, and every quoted word that is neither in `written` nor in `known`.
+def redact_message(message: str, written: str, public_values: Collection[str], secrets: Collection[str]) -> str:
+    """Redact secrets, and every quoted word that is neither in `written` nor in `public_values`.
 
     `written` is the operator's statement text, and `secrets` are the substituted values.
     """
@@ -21,22 +21,24 @@ def redact_message(message: str, written: str, known: Collection[str], secrets: 
         message = message.replace(secret, REDACTED)
     if len(message) > MESSAGE_CHARACTERS_MAX:
         return REDACTED
-    near = _NEAR.search(message)
-    if near is not None:
-        return (message[: near.end(1)] + _truncate_at_value(near[2], written) + near[3])[:CHARACTERS_MAX]
+    near_match = _NEAR.search(message)
+    if near_match is not None:
+        return (message[: near_match.end(1)] + _truncate_at_value(near_match[2], written) + near_match[3])[
+            :CHARACTERS_MAX
+        ]
 
-    def shown(match: re.Match[str]) -> str:
+    def redact_quoted(match: re.Match[str]) -> str:
         word = match[1] if match[1] is not None else match[2]
-        mark = match[0][0]
-        return match[0] if word in known or word in written or REDACTED in word else f"{mark}{REDACTED}{mark}"
+        quote = match[0][0]
+        return match[0] if word in public_values or word in written or REDACTED in word else f"{quote}{REDACTED}{quote}"
 
-    return _QUOTED.sub(shown, message)[:CHARACTERS_MAX]
+    return _QUOTED.sub(redact_quoted, message)[:CHARACTERS_MAX]
 
 
-def _truncate_at_value(rest: str, written: str) -> str:
+def _truncate_at_value(fragment: str, written: str) -> str:
     """Truncate the statement fragment that MySQL echoes at the first substituted value."""
-    low, high = 0, len(rest)
+    low, high = 0, len(fragment)
     while low < high:
         middle = (low + high + 1) // 2
-        low, high = (middle, high) if rest[:middle] in written else (low, middle - 1)
-    return rest if low == len(rest) else rest[:low] + REDACTED
+        low, high = (middle, high) if fragment[:middle] in written else (low, middle - 1)
+    return fragment if low == len(fragment) else fragment[:low] + REDACTED

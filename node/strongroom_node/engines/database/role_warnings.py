@@ -28,8 +28,8 @@ _FILE_NAME: Final = re.compile(r"\s*+[\w./~-]++\s*+")
 
 def is_schema_wide_grant(statement: str) -> bool:
     """Return whether a statement grants privileges on all tables, or other objects, of a schema."""
-    on_all = _ON_ALL.search(statement)
-    return on_all is not None and _TO.search(statement, on_all.end()) is not None
+    on_all_match = _ON_ALL.search(statement)
+    return on_all_match is not None and _TO.search(statement, on_all_match.end()) is not None
 
 
 def list_statement_warnings(field: str, statements: Sequence[Statement]) -> Iterator[str]:

@@ -53,10 +53,10 @@ async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: 
         raise NotFound
     if config.hide_root:
         raise BadRequest("hide_root was set for this connection")
-    task, at = engine.system.task(ROTATE.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
-    if task is None or task.at > at:  # repeated reads must not postpone the rotation
+    task, rotate_at = engine.system.task(ROTATE.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
+    if task is None or task.at > rotate_at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:
-            engine.system.schedule(tx, ROTATE.name, name, at, name)
+            engine.system.schedule(tx, ROTATE.name, name, rotate_at, name)
         await tx.commit()
     account, next_password = config.root.given, config.root.next
     data = {"username": account.username, "password": account.password}

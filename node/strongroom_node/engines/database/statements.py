@@ -52,30 +52,30 @@ class Statement:
     dialect: Dialect
     command: str
     """The first words in upper case, without comments, each followed by one space."""
-    pieces: tuple[Fragment, ...]
+    fragments: tuple[Fragment, ...]
 
     @property
     def text(self) -> str:
         """Return the operator's text without the placeholders."""
-        return " ".join(fragment for fragment in _flatten(self.pieces) if isinstance(fragment, str))
+        return " ".join(fragment for fragment in _flatten(self.fragments) if isinstance(fragment, str))
 
     @property
     def placeholders(self) -> list[Placeholder]:
         """Return the placeholders outside comments, including unknown ones."""
-        return [fragment for fragment in _flatten(self.pieces) if isinstance(fragment, Placeholder)]
+        return [fragment for fragment in _flatten(self.fragments) if isinstance(fragment, Placeholder)]
 
     def fill(self, values: Mapping[str, str], verifier: str = "") -> str:
         """Return the statement with its values. A `verifier` replaces the password where a role's password is set.
 
         Raises StatementInvalid.
         """
-        return "".join(self._render(fragment, values, verifier) for fragment in self.pieces)
+        return "".join(self._render(fragment, values, verifier) for fragment in self.fragments)
 
     def _render(self, fragment: Fragment, values: Mapping[str, str], verifier: str) -> str:
         if isinstance(fragment, str):
             return fragment
         if isinstance(fragment, DollarQuoted):
-            body = "".join(self._render(inner, values, verifier) for inner in fragment.pieces)
+            body = "".join(self._render(child, values, verifier) for child in fragment.fragments)
             if (body + fragment.tag).index(fragment.tag) < len(body):
                 raise StatementInvalid(f"a value inside {fragment.tag} contains this delimiter: use a longer tag")
             return fragment.tag + body + fragment.tag
@@ -107,7 +107,7 @@ class Statement:
 def _flatten(fragments: Sequence[Fragment]) -> Iterator[str | Placeholder]:
     for fragment in fragments:
         if isinstance(fragment, DollarQuoted):
-            yield from (fragment.tag, *_flatten(fragment.pieces), fragment.tag)
+            yield from (fragment.tag, *_flatten(fragment.fragments), fragment.tag)
         else:
             yield fragment
 
@@ -140,13 +140,13 @@ def _parse(texts: tuple[str, ...], dialect: Dialect) -> tuple[Statement, ...]:
 def _decode(text: str) -> list[str]:
     """Decode a field value: one SQL string or a JSON array of strings, either optionally in base64."""
     try:
-        plain = decode_base64(text.strip()).decode()
+        decoded_text = decode_base64(text.strip()).decode()
     except (Base64Invalid, UnicodeDecodeError):
-        plain = text
-    if plain.lstrip().startswith("["):
+        decoded_text = text
+    if decoded_text.lstrip().startswith("["):
         with suppress(msgspec.DecodeError, RecursionError):
-            return msgspec.json.decode(plain, type=list[str])
-    return [plain]
+            return msgspec.json.decode(decoded_text, type=list[str])
+    return [decoded_text]
 
 
 class StatementsField(Field):

@@ -98,16 +98,20 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
         skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)
-        begins = is_new and not (may_skip and skips)
-        if begins:
+        needs_initial_rotation = is_new and not (may_skip and skips)
+        if needs_initial_rotation:
             engine.system.require_no_hold()
         if is_new:
-            account = Account(username=role.username, password="" if begins else request.get("password", ""))
+            account = Account(
+                username=role.username, password="" if needs_initial_rotation else request.get("password", "")
+            )
             other = Account(username=role.second_username) if role.second_username else None
-            role = replace(role, passwords=Passwords(given=account, other=other, changed_at=0.0 if begins else now))
+            role = replace(
+                role, passwords=Passwords(given=account, other=other, changed_at=0.0 if needs_initial_rotation else now)
+            )
         SCHEDULER.put(engine, tx, name, role)
     await tx.commit()
-    if begins:
+    if needs_initial_rotation:
         try:
             warnings.append(await _rotate(engine, name))
         except RotationOutcomeUnknown:
@@ -157,7 +161,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
         database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
-        engine.resting.pop(name, None)
+        engine.suspended_roles.pop(name, None)
         rotation = PasswordRotation(engine, database, role.rotation_statements, role.credential_config, store)
         await rotation.run(role.passwords)
         if rotation.warning:
@@ -176,9 +180,9 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
         return await SCHEDULER.run_task(partial(_rotate, is_task=True), engine, name)
     except (RoleNotAllowed, ConnectionNotConfigured) as error:
         reason = type(error).__name__
-        if engine.resting.get(name) != reason:
+        if engine.suspended_roles.get(name) != reason:
             _log.warning("password not rotated", mount=engine.mount.path, role=name, error=reason)
-            engine.resting[name] = reason
+            engine.suspended_roles[name] = reason
         return engine.system.now() + DISALLOWED_RETRY_SECONDS
 
 

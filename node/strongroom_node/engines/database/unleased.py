@@ -25,13 +25,15 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
     """
     template, now = database.config.username_template, engine.system.now()
     names = [generate_username(template, database.plugin, part, part, now).name for part in "abcdefgh"]
-    begin = commonprefix(names)  # noqa: RUF071  -- these are not paths
+    name_prefix = commonprefix(names)  # noqa: RUF071  -- these are not paths
     async with database.open_change() as execute:
-        marks = await execute("list", lambda session: session.list_marked_users(engine.mark_prefix, begin, USERS_MAX))
+        marks = await execute(
+            "list", lambda session: session.list_marked_users(engine.mark_prefix, name_prefix, USERS_MAX)
+        )
     leases = {
-        name: mark.removeprefix(engine.mark_prefix) or (noted or b"").decode()
+        name: mark.removeprefix(engine.mark_prefix) or (recorded_lease_id or b"").decode()
         for name, mark in marks.items()
-        if (noted := engine.view.get(build_user_key(connection, name))) is not None or mark or begin
+        if (recorded_lease_id := engine.view.get(build_user_key(connection, name))) is not None or mark or name_prefix
     }
     return [name for name, lease_id in leases.items() if not engine.system.has_lease(lease_id)]
 
@@ -39,20 +41,22 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
 async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
     connection = request.fields["connection"]
     after, limit = request.page
-    names = sorted(await _find_unleased_users(engine, connection, engine.get_database(connection, even_removed=True)))
-    later = [name for name in names if name > after]
-    return listing(later[:limit] if limit > 0 else later)
+    names = sorted(
+        await _find_unleased_users(engine, connection, engine.get_database(connection, include_deleted=True))
+    )
+    remaining_names = [name for name in names if name > after]
+    return listing(remaining_names[:limit] if limit > 0 else remaining_names)
 
 
 def _is_orphaned(engine: DatabaseEngine, connection: str, name: str) -> bool:
     """Return whether a recorded user has no lease. Its entry blocks the name even if the database user is gone."""
-    noted = engine.view.get(build_user_key(connection, name))
-    return noted is not None and not engine.system.has_lease(noted.decode())
+    recorded_lease_id = engine.view.get(build_user_key(connection, name))
+    return recorded_lease_id is not None and not engine.system.has_lease(recorded_lease_id.decode())
 
 
 async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Response | None:
     connection, name = request.fields["connection"], request.fields["name"]
-    database = engine.get_database(connection, even_removed=True)
+    database = engine.get_database(connection, include_deleted=True)
     if name in await _find_unleased_users(engine, connection, database):
         config = database.config
         removal = UserRemoval(UserChange(name), reassign_to=config.reassign_to, ends_sessions=config.end_sessions)

@@ -9,7 +9,7 @@ from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplat
 
 FIELDS: Final = ("DisplayName", "RoleName")
 
-_MARKS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
+_QUOTE_CHARACTERS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
 """Callers control display names, and a database parses an `EXECUTE` string twice: a name must not close a quote."""
 
 
@@ -29,10 +29,10 @@ def generate_username(
     template: str, plugin: DatabasePlugin, display_name: str, role: str, now: float
 ) -> GeneratedUsername:
     """Generate a username from a template, or from the plugin's default if it is empty. Raises BadRequest."""
-    values = dict(zip(FIELDS, (display_name.translate(_MARKS), role), strict=True))
+    values = dict(zip(FIELDS, (display_name.translate(_QUOTE_CHARACTERS), role), strict=True))
     try:
-        filled = _compile_template(template or plugin.username_template)
-        name, another = filled.fill(values, now), filled.fill(values, now)
+        compiled_template = _compile_template(template or plugin.username_template)
+        name, second_name = compiled_template.fill(values, now), compiled_template.fill(values, now)
     except TemplateInvalid as error:
         raise BadRequest(f"unable to initialize username template: {error}") from None
     if not name or len(name.encode()) > plugin.username_max:
@@ -40,4 +40,4 @@ def generate_username(
             f"the username template generates a name of {len(name.encode())} bytes, but the database accepts "
             f"1 to {plugin.username_max}: shorten its parts with truncate, the random one last"
         )
-    return GeneratedUsername(name, name != another)
+    return GeneratedUsername(name, name != second_name)

@@ -51,8 +51,8 @@ def _read_roles(item: hcl.Item) -> list[str]:
     roles = []
     for value in item.value.items:
         if not isinstance(value, hcl.Literal) or not _ROLE.fullmatch(value.text):
-            forms = '"roles/X", "projects/X/roles/Y" or "organizations/X/roles/Y"'
-            raise hcl.HCLError(value.position, f"invalid role: it must have the form {forms}")
+            valid_formats = '"roles/X", "projects/X/roles/Y" or "organizations/X/roles/Y"'
+            raise hcl.HCLError(value.position, f"invalid role: it must have the form {valid_formats}")
         roles.append(value.text)
     return roles
 

@@ -59,7 +59,9 @@ def find_garbage(ledger: Ledger, users: dict[str, ManagedAccount]) -> Garbage:
     bindings = (canonicalize_bindings(user.bindings) for user in users.values())
     needed_keys = {user.token_key.private_key_id for user in users.values() if user.token_key is not None}
     return Garbage(
-        grants=subtract_bindings(ledger.grants, merge_bindings(pair for each in bindings for pair in each.items())),
+        grants=subtract_bindings(
+            ledger.grants, merge_bindings(pair for user_bindings in bindings for pair in user_bindings.items())
+        ),
         key_ids=tuple(key_id for key_id in ledger.key_ids if key_id not in needed_keys),
         key_attempts=ledger.key_attempts,
         has_account=bool(ledger.creation_tag) and not any(key.startswith(ROLESETS.folder) for key in users),
@@ -178,8 +180,10 @@ class _CleanupRun:
             if key.id not in recorded_key_ids and is_from_attempt(key, ledger.key_attempts):
                 await system.require_active()
                 await gcp_iam.delete_key(self._gcp, ledger.name, key.id)
-        if settled := {attempt for attempt in ledger.key_attempts if self._now >= attempt + SETTLE_SECONDS}:
-            await self._store(lambda stored: replace(stored, key_attempts=tuple({*stored.key_attempts} - settled)))
+        if expired_attempts := {attempt for attempt in ledger.key_attempts if self._now >= attempt + SETTLE_SECONDS}:
+            await self._store(
+                lambda stored: replace(stored, key_attempts=tuple({*stored.key_attempts} - expired_attempts))
+            )
 
 
 def _find_users(source: StorageView | Transaction, ledger: Ledger) -> dict[str, ManagedAccount]:
@@ -241,13 +245,13 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
             except SystemUnreachable as error:
                 reason = outage = str(error)  # further calls would only add their timeouts
             if any(garbage := find_garbage(engine.get_ledger(ledger.name), {})):
-                remains = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.has_account}
+                leftovers = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.has_account}
                 _log.error(
                     "gcp cleanup incomplete; objects remain",
                     mount=engine.mount.path,
                     account=email,
                     reason=reason,
-                    **remains,
+                    **leftovers,
                 )
     await root_rotation.tear_down(engine)
 

@@ -64,13 +64,13 @@ def read_email(request: Request, before: str) -> str:
     return before or email
 
 
-async def fetch_existing_account(engine: GCPSecretsEngine, email: str, known_project: str) -> ServiceAccount:
+async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_project: str) -> ServiceAccount:
     """Read the account of a static or impersonated account. Raises BadRequest or CloudError.
 
-    Without `known_project`, this is the first read, so wait in case the account is too new for GCP to show.
+    Without `stored_project`, this is the first read, so wait in case the account is too new for GCP to show.
     """
-    fetch = partial(gcp_iam.fetch_account, engine.gcp, engine.locate_account(email, known_project))
-    if known_project:
+    fetch = partial(gcp_iam.fetch_account, engine.gcp, engine.locate_account(email, stored_project))
+    if stored_project:
         return await fetch()
     try:
         return await engine.gcp.rest.retry_until_consistent(fetch, is_pending=gcp_iam.may_be_too_new)

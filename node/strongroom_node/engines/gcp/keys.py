@@ -53,9 +53,9 @@ class KeyLease(msgspec.Struct, frozen=True, kw_only=True):
         return AccountName(self.project, self.email)
 
 
-def add_key_attempt(ledger: Ledger, at: float) -> Ledger:
-    """Note the time of a request for a key whose response may be lost, if the account is one that we created."""
-    return replace(ledger, key_attempts=(*ledger.key_attempts, at)) if ledger.creation_tag else ledger
+def add_key_attempt(ledger: Ledger, requested_at: float) -> Ledger:
+    """Record the time of a request for a key whose response may be lost, if the account is one that we created."""
+    return replace(ledger, key_attempts=(*ledger.key_attempts, requested_at)) if ledger.creation_tag else ledger
 
 
 async def create_key(
@@ -74,8 +74,8 @@ async def create_key(
     ledger = engine.get_ledger(account)
     recorded_key_ids = {*ledger.key_ids, *_list_leased_keys(engine, ledger)}
     unknown = ", ".join(key.id for key in keys if key.id not in recorded_key_ids)
-    advice = f"; no lease of this mount has the keys {unknown}" if unknown else ""
-    raise BadRequest(f"{account.email} has {KEYS_MAX} keys, which is GCP's limit: revoke a lease or use tokens{advice}")
+    hint = f"; no lease of this mount has the keys {unknown}" if unknown else ""
+    raise BadRequest(f"{account.email} has {KEYS_MAX} keys, which is GCP's limit: revoke a lease or use tokens{hint}")
 
 
 def _list_leased_keys(engine: GCPSecretsEngine, ledger: Ledger) -> dict[str, str]:

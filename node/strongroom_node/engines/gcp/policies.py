@@ -63,8 +63,8 @@ class IAMPolicy(NamedTuple):
         for binding in self._bindings:
             if binding["role"] not in roles or binding.get("condition"):
                 bindings.append(binding)
-            elif others := [member for member in binding.get("members", ()) if member not in members]:
-                bindings.append(binding | {"members": others})
+            elif other_members := [member for member in binding.get("members", ()) if member not in members]:
+                bindings.append(binding | {"members": other_members})
         return IAMPolicy(self.document | {"bindings": bindings})
 
 
@@ -85,8 +85,8 @@ class DatasetAccess(NamedTuple):
 
     def remove_roles(self, members: Collection[str], roles: Collection[str]) -> "DatasetAccess":
         """Return the list without the members' unconditional entries for these roles."""
-        others = [entry for entry in self.entries if _read_dataset_role(entry, members) not in roles]
-        return DatasetAccess(others, self.etag)
+        other_entries = [entry for entry in self.entries if _read_dataset_role(entry, members) not in roles]
+        return DatasetAccess(other_entries, self.etag)
 
 
 def _read_dataset_role(entry: Entry, members: Collection[str]) -> str:

@@ -136,7 +136,7 @@ class AccountChange:
                 attempts.remove(now)
             return replace(ledger, key_attempts=tuple(attempts), key_ids=(*ledger.key_ids, *key_ids))
 
-        await engine.store_ledger(account, partial(add_key_attempt, at=now))
+        await engine.store_ledger(account, partial(add_key_attempt, requested_at=now))
         try:
             key = await create_key(engine, account)
         except REJECTIONS:

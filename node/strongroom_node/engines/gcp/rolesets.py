@@ -1,4 +1,4 @@
-"""Rolesets: service accounts that the engine creates. New bindings get a new account, which ends all old secrets."""
+"""Rolesets: service accounts that the engine creates. New bindings get a new account, which revokes the old secrets."""
 
 import re
 from functools import partial

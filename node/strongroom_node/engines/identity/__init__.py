@@ -24,18 +24,18 @@ PATHS = (
 
 def declare_identity_engine(
     store: IdentityStore,
-    mount_of: Callable[[str], Mount | None],
+    find_mount: Callable[[str], Mount | None],
     auth_types: Callable[[], Collection[str]],
     find_vault_grant: FindVaultGrant = lambda _token: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
-    `mount_of` looks up a mount by accessor, and `auth_types` returns the available auth method types.
+    `find_mount` looks up a mount by accessor, and `auth_types` returns the available auth method types.
     """
     return EngineType(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
-        create=lambda context: IdentityEngine(context, store, mount_of, auth_types, find_vault_grant),
+        create=lambda context: IdentityEngine(context, store, find_mount, auth_types, find_vault_grant),
         paths=PATHS,
         periodic=run_periodic_work,
         periodic_on_hold=run_periodic_cleanup,

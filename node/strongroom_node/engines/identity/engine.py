@@ -39,27 +39,27 @@ class IdentityEngine(Engine):
         self,
         context: MountContext,
         store: IdentityStore,
-        mount_of: Callable[[str], Mount | None],
+        find_mount: Callable[[str], Mount | None],
         auth_types: Callable[[], Collection[str]],
         find_vault_grant: FindVaultGrant,
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
         self.store = store
-        self.mount_of = mount_of
+        self.find_mount = find_mount
         self.auth_types = auth_types
         self.find_vault_grant = find_vault_grant
 
     def require_auth_mount(self, accessor: str) -> Mount:
         """Return the auth mount with this accessor. Raise BadRequest if there is none."""
-        mount = self.mount_of(accessor)
+        mount = self.find_mount(accessor)
         if mount is None or not mount.is_auth:
             raise BadRequest(f'invalid mount accessor "{accessor[:128]}"')
         return mount
 
     def get_mount_path(self, accessor: str) -> str:
         """Return the path of the mount with this accessor, or "" if it no longer exists."""
-        mount = self.mount_of(accessor)
+        mount = self.find_mount(accessor)
         return "" if mount is None else mount.path
 
 
@@ -84,10 +84,10 @@ def validate_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
 
 def normalize_policies(names: list[str]) -> tuple[str, ...]:
     """Return policy names lowercased, deduplicated and sorted. Raise BadRequest for `root`, which identity forbids."""
-    cleaned = sanitize_policies(names)
-    if "root" in cleaned:
+    policies = sanitize_policies(names)
+    if "root" in policies:
         raise BadRequest("policies cannot contain root")
-    return cleaned
+    return policies
 
 
 def parse_policy_changes(names: list[str]) -> dict[str, Any]:

@@ -26,21 +26,21 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 
-_BATCH: Final = 500
+_DELETE_BATCH_SIZE: Final = 500
 """Number of entities that one transaction deletes."""
 
 
 def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
     """Return an entity in API format."""
-    direct, inherited = engine.store.list_group_ids(entity.id)
+    direct_ids, inherited_ids = engine.store.list_group_ids(entity.id)
     return {
         "aliases": [describe_alias(engine, alias) for alias in entity.aliases],
         "creation_time": format_micros(entity.created),
-        "direct_group_ids": direct,
+        "direct_group_ids": direct_ids,
         "disabled": entity.disabled,
-        "group_ids": [*direct, *inherited],
+        "group_ids": [*direct_ids, *inherited_ids],
         "id": entity.id,
-        "inherited_group_ids": inherited,
+        "inherited_group_ids": inherited_ids,
         "last_update_time": format_micros(entity.updated),
         "merged_entity_ids": list(entity.merged) or None,
         "metadata": entity.metadata,
@@ -129,8 +129,8 @@ async def delete_batch(engine: IdentityEngine, request: Request) -> Response | N
     ids = request.get("entity_ids", [])
     if not ids:
         raise BadRequest("missing entity ids to delete")
-    for start in range(0, len(ids), _BATCH):
-        await _delete_entities(engine, ids[start : start + _BATCH])
+    for start in range(0, len(ids), _DELETE_BATCH_SIZE):
+        await _delete_entities(engine, ids[start : start + _DELETE_BATCH_SIZE])
     return None
 
 

@@ -125,8 +125,8 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
             None if owner_id is None else _find_alias(engine.store.read_entity_uncached(owner_id.decode()), alias_id)
         )
         if alias is not None:
-            shown = describe_alias(engine, alias)
-            info[alias_id] = encode_if_many({key: shown[key] for key in listed_fields}, len(ids))
+            description = describe_alias(engine, alias)
+            info[alias_id] = encode_if_many({key: description[key] for key in listed_fields}, len(ids))
     return listing(ids, info)
 
 

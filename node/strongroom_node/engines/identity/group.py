@@ -29,10 +29,10 @@ from strongroom_storage.transaction import Transaction
 MEMBERS_MAX: Final = 250_000
 """Maximum number of members in one request; the listener's default limit on strings in a body."""
 
-_LEAVE_STEP: Final = 5000
+_REMOVAL_BATCH_SIZE: Final = 5000
 """Number of memberships that one transaction removes when a group is deleted."""
 
-_MEMBERS_STEP: Final = 1000
+_MEMBERSHIP_BATCH_SIZE: Final = 1000
 """Number of memberships that one transaction changes. Changes up to this size are atomic, so do not lower it."""
 _EXTERNAL_MEMBERS: Final = "member entities can't be set manually for external groups"
 _ALIAS_KEYS: Final = (
@@ -123,21 +123,21 @@ async def _write_group(
             members = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
             if members and kind == "external":  # an empty list would remove the auth method's members
                 raise BadRequest(_EXTERNAL_MEMBERS)
-            groups.change_members(tx, base.id, members[:_MEMBERS_STEP], engine.store.ancestors)
+            groups.change_members(tx, base.id, members[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
         written = _require_group(tx, base.id).modify_index
     await tx.commit()
-    for start in range(_MEMBERS_STEP, len(members), _MEMBERS_STEP):
+    for start in range(_MEMBERSHIP_BATCH_SIZE, len(members), _MEMBERSHIP_BATCH_SIZE):
         with engine.store.view.transaction() as tx:
             if _require_group(tx, base.id).modify_index != written:
                 raise BadRequest("the group was modified concurrently; read it and try again")
-            groups.change_members(tx, base.id, members[start : start + _MEMBERS_STEP], engine.store.ancestors)
+            groups.change_members(tx, base.id, members[start : start + _MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
         await tx.commit()
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 
 
 async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> None:
     """Reject a long member list with an unknown entity ID before any batch is stored. Each batch checks again."""
-    async for entity_id in pace(members if len(members) > _MEMBERS_STEP else ()):
+    async for entity_id in pace(members if len(members) > _MEMBERSHIP_BATCH_SIZE else ()):
         if not groups.has_entity((engine.store.view, *engine.store.ancestors), entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
@@ -194,12 +194,12 @@ async def delete_by_name(engine: IdentityEngine, request: Request) -> Response |
 
 
 async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
-    more = True
-    while more:
+    has_more = True
+    while has_more:
         with engine.store.view.transaction() as tx:
             group = groups.get(tx, group_id)
-            more = group is not None and groups.remove_members_batch(tx, group_id, _LEAVE_STEP)
-            if group is not None and not more:
+            has_more = group is not None and groups.remove_members_batch(tx, group_id, _REMOVAL_BATCH_SIZE)
+            if group is not None and not has_more:
                 groups.delete(tx, group)
         await tx.commit()
 

@@ -100,8 +100,8 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     async for alias_id in pace(ids):
         group = engine.store.get_group_by_alias_id(alias_id)
         if group is not None and group.alias is not None:
-            shown = describe_alias(engine, group.alias)
-            info[alias_id] = encode_if_many({key: shown[key] for key in listed_fields}, len(ids))
+            description = describe_alias(engine, group.alias)
+            info[alias_id] = encode_if_many({key: description[key] for key in listed_fields}, len(ids))
     return listing(ids, info)
 
 

@@ -73,7 +73,7 @@ def _build_aliases(
             alias = entities.build_alias(owner, mount.accessor, mount.type, name, now)
         custom = validate_metadata(imported.custom_metadata or {})
         aliases.append(msgspec.structs.replace(alias, id=imported.id, custom_metadata=custom, local=imported.local))
-    if not len(aliases) == len({each.id for each in aliases}) == len({each.mount_accessor for each in aliases}):
+    if not len(aliases) == len({alias.id for alias in aliases}) == len({alias.mount_accessor for alias in aliases}):
         raise BadRequest("two aliases have the same ID or auth method")
     return tuple(aliases)
 

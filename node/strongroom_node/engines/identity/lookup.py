@@ -16,31 +16,35 @@ _CHARACTERS_MAX: Final = 4096
 
 def _parse_query(request: Request) -> tuple[str, str, str]:
     """Return the lookup criterion and its one or two values. Raise BadRequest unless there is exactly one criterion."""
-    ways = [(way, str(request.get(way)), "") for way in ("id", "name", "alias_id") if request.get(way)]
+    criteria = [
+        (criterion, str(request.get(criterion)), "")
+        for criterion in ("id", "name", "alias_id")
+        if request.get(criterion)
+    ]
     alias_name, accessor = str(request.get("alias_name", "")), str(request.get("alias_mount_accessor", ""))
     if bool(alias_name) != bool(accessor):
         raise BadRequest("both 'alias_name' and 'alias_mount_accessor' needs to be set")
     if alias_name:
-        ways.append(("alias", accessor, alias_name))
-    if not ways:
+        criteria.append(("alias", accessor, alias_name))
+    if not criteria:
         raise BadRequest("query parameter not supplied")
-    if len(ways) > 1:
+    if len(criteria) > 1:
         raise BadRequest("query parameters conflict")
-    if max(map(len, ways[0])) > _CHARACTERS_MAX:
+    if max(map(len, criteria[0])) > _CHARACTERS_MAX:
         raise BadRequest(f"the lookup value has more than {_CHARACTERS_MAX} characters")
-    return ways[0]
+    return criteria[0]
 
 
 async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the matching entity, or no response if there is none."""
     store = engine.store
     match _parse_query(request):
-        case "id", wanted, _:
-            matched_entity = store.get_entity_exact(wanted)
-        case "name", wanted, _:
-            matched_entity = store.get_entity_by_name(wanted)
-        case "alias_id", wanted, _:
-            matched_entity = store.get_entity_by_alias_id(wanted)
+        case "id", value, _:
+            matched_entity = store.get_entity_exact(value)
+        case "name", value, _:
+            matched_entity = store.get_entity_by_name(value)
+        case "alias_id", value, _:
+            matched_entity = store.get_entity_by_alias_id(value)
         case _, accessor, name:
             matched_entity = store.get_entity_by_alias(accessor, name)
     return None if matched_entity is None else Response(data=entity.describe_entity(engine, matched_entity))
@@ -50,12 +54,12 @@ async def lookup_group(engine: IdentityEngine, request: Request) -> Response | N
     """Return the matching group, or no response if there is none."""
     store = engine.store
     match _parse_query(request):
-        case "id", wanted, _:
-            matched_group = store.get_group(wanted)
-        case "name", wanted, _:
-            matched_group = store.get_group_by_name(wanted)
-        case "alias_id", wanted, _:
-            matched_group = store.get_group_by_alias_id(wanted)
+        case "id", value, _:
+            matched_group = store.get_group(value)
+        case "name", value, _:
+            matched_group = store.get_group_by_name(value)
+        case "alias_id", value, _:
+            matched_group = store.get_group_by_alias_id(value)
         case _, accessor, name:
             matched_group = store.get_group_by_alias(accessor, name)
     return None if matched_group is None else Response(data=group.describe_group(engine, matched_group))

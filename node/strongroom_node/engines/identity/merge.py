@@ -18,7 +18,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
         raise BadRequest("missing entity ids to merge from")
     if target_id in source_ids:
         raise BadRequest("to_entity_id should not be present in from_entity_ids")
-    keep = frozenset(request.get("conflicting_alias_ids_to_keep", []))
+    alias_ids_to_keep = frozenset(request.get("conflicting_alias_ids_to_keep", []))
     with engine.store.view.transaction() as tx:
         target = entities.get(tx, target_id)
         if target is None:
@@ -33,7 +33,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
             engine.store.mfa.merge_entities(tx, target_id, source_id, keep_targets=request.get("force", False))
-        entities.merge(tx, target, sources, keep, engine.store.now())
+        entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
     await tx.commit()
     return None
 

@@ -73,19 +73,19 @@ def _check_depth_and_keys(raw: bytes) -> None:
         raise BadRequest("the secret is nested too deeply") from error
     depth = members = 0
     while level:
-        inner: list[Any] = []
+        next_level: list[Any] = []
         for value in level:
             if isinstance(value, dict):
-                inner.extend(value.values())
+                next_level.extend(value.values())
             elif isinstance(value, list):
-                inner.extend(value)
-        members += len(inner)
-        depth += bool(inner)
+                next_level.extend(value)
+        members += len(next_level)
+        depth += bool(next_level)
         if depth > DEPTH_MAX:
             raise BadRequest(f"the secret is nested more than {DEPTH_MAX} levels deep")
         if members > KEYS_MAX:
             raise BadRequest(f"the secret holds more than {KEYS_MAX} keys")
-        level = inner
+        level = next_level
 
 
 def _is_utf8(raw: bytes) -> bool:

@@ -33,8 +33,8 @@ def validate(custom: dict[str, str]) -> dict[str, str]:
 
 def apply_patch(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[str, str]:
     """Apply a merge patch to the map; null removes a key."""
-    unchanged = {name: value for name, value in (before or {}).items() if name not in patch}
-    return {**unchanged, **stringify_values({name: value for name, value in patch.items() if value is not None})}
+    unchanged_items = {name: value for name, value in (before or {}).items() if name not in patch}
+    return {**unchanged_items, **stringify_values({name: value for name, value in patch.items() if value is not None})}
 
 
 def _list_violations(name: str, value: str) -> list[str]:

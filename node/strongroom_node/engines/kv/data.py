@@ -101,8 +101,8 @@ def add_and_trim_versions(
 ) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`."""
     now = engine.now()
-    after, trimmed = record.add_version(config, secret or new_secret(now), now, author, origin)
-    erased_keys = [build_data_key(after, number) for number in trimmed]
+    after, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
+    erased_keys = [build_data_key(after, number) for number in trimmed_versions]
     store_secret(engine, tx, path, after, bodies=((after.current, body),), erased_keys=erased_keys, config=config)
     return after
 

@@ -46,7 +46,7 @@ class KVEngine(Engine):
         """Initialize the mount. The first request checks whether an upgrade is pending."""
         super().__init__(context)
         self.is_upgraded = False
-        self.upgrading = asyncio.Lock()
+        self.upgrade_lock = asyncio.Lock()
 
     def now(self) -> int:
         """Return the current time in microseconds since the epoch."""

@@ -84,10 +84,12 @@ def build_record(history: ImportedHistory, before: SecretMetadata) -> tuple[Secr
         elif not version.destroyed and (stored is None or stored.destroyed or stored.created != version.created):
             raise BadRequest(f"invalid history: version {number} has no data")
     fields = msgspec.structs.asdict(history) | {
-        "versions": tuple(SecretVersion(each.created, each.deleted, each.destroyed) for each in history.versions),
+        "versions": tuple(
+            SecretVersion(version.created, version.deleted, version.destroyed) for version in history.versions
+        ),
         "custom": history.custom or None,
     }
-    return SecretMetadata(id=before.id, arrived=before.arrived, **fields), bodies
+    return SecretMetadata(id=before.id, arrived_at=before.arrived_at, **fields), bodies
 
 
 async def replace_history(engine: KVEngine, path: str, history: ImportedHistory, cas: str) -> None:
@@ -98,7 +100,7 @@ async def replace_history(engine: KVEngine, path: str, history: ImportedHistory,
         stored = load_secret(tx, path)
         if digest_metadata(stored) != cas:
             raise BadRequest("check-and-set parameter did not match the current metadata")
-        before = stored or msgspec.structs.replace(new_secret(engine.now()), arrived=engine.now())
+        before = stored or msgspec.structs.replace(new_secret(engine.now()), arrived_at=engine.now())
         after, bodies = build_record(history, before)
         erased_keys = set(list_data_keys(before)).difference(list_data_keys(after))
         store_secret(engine, tx, path, after, bodies=bodies, erased_keys=sorted(erased_keys))

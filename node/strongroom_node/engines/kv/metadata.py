@@ -30,7 +30,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
-_CAS_OVERRULED: Final = '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
+_CAS_OVERRIDDEN: Final = '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
 FILTER_BATCH_KEYS: Final = 500
 """Records that `exclude_deleted` decrypts before it yields to other requests: about 4 ms."""
 
@@ -82,8 +82,8 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 async def patch(engine: KVEngine, request: Request) -> Response | None:
     """Merge the provided fields; null resets a field. Raises NotFound if the secret does not exist."""
     path, changes = require_write_path(request), _parse_changes(request)
-    resets: dict[str, Any] = {"max_versions": 0, "cas_required": False}
-    changes.update({name: value for name, value in resets.items() if _is_null(request, name)})
+    defaults: dict[str, Any] = {"max_versions": 0, "cas_required": False}
+    changes.update({name: value for name, value in defaults.items() if _is_null(request, name)})
     if _is_null(request, "delete_version_after"):
         changes["delete_after"] = 0
     with engine.view.transaction() as tx:
@@ -117,8 +117,8 @@ def _is_null(request: Request, name: str) -> bool:
 
 
 def _build_write_response(changes: dict[str, Any], required_by_mount: bool) -> Response | None:
-    is_overruled = required_by_mount and changes.get("cas_required") is False
-    return Response(warnings=[_CAS_OVERRULED]) if is_overruled else None
+    is_overridden = required_by_mount and changes.get("cas_required") is False
+    return Response(warnings=[_CAS_OVERRIDDEN]) if is_overridden else None
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:

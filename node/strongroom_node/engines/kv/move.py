@@ -60,12 +60,12 @@ class SecretMover:
         now = self.target.now()
         if self.is_rename:
             store_secret(self.source, source.tx, name, None, config=source.config)
-            renamed = msgspec.structs.replace(secret, arrived=now)
+            renamed = msgspec.structs.replace(secret, arrived_at=now)
             store_secret(self.target, target.tx, target_name, renamed, config=target.config)
             return
         numbers = secret.list_stored_versions()
         bodies = ((number, load_body(source.tx, name, secret, number)) for number in numbers)
-        copy = msgspec.structs.replace(secret, id=generate_secret_id(), arrived=now)
+        copy = msgspec.structs.replace(secret, id=generate_secret_id(), arrived_at=now)
         store_secret(self.target, target.tx, target_name, copy, bodies=bodies, config=target.config)
         if not self.is_copy:
             erased_keys = [build_data_key(secret, number) for number in numbers]
@@ -74,4 +74,4 @@ class SecretMover:
 
 def is_copy_of(copy: SecretMetadata, secret: SecretMetadata) -> bool:
     """Return whether two records have the same history, down to each timestamp."""
-    return msgspec.structs.replace(copy, id=secret.id, arrived=secret.arrived) == secret
+    return msgspec.structs.replace(copy, id=secret.id, arrived_at=secret.arrived_at) == secret

@@ -102,7 +102,7 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     updated_by: int = 0
     gaps: tuple[Gap, ...] = ()
     gaps_known_from: int = 0
-    arrived: int = 0
+    arrived_at: int = msgspec.field(name="arrived", default=0)
     """When a move, a copy or an import put the secret at its path; 0 if it was created there."""
 
     @property
@@ -112,8 +112,8 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
 
     def get_version(self, number: int) -> SecretVersion | None:
         """Return a version by number, or None if it never existed or was trimmed."""
-        at = number - self.current + len(self.versions) - 1
-        return self.versions[at] if 0 <= at < len(self.versions) else None
+        index = number - self.current + len(self.versions) - 1
+        return self.versions[index] if 0 <= index < len(self.versions) else None
 
     def list_stored_versions(self) -> list[int]:
         """Return the numbers of the versions that have data: all that are not destroyed."""
@@ -151,7 +151,8 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
             "oldest_version": self.oldest,
             "updated_time": format_micros(self.updated),
             "versions": {
-                str(self.first_version + at): version.describe(authors) for at, version in enumerate(self.versions)
+                str(self.first_version + index): version.describe(authors)
+                for index, version in enumerate(self.versions)
             },
         }
 
@@ -181,15 +182,15 @@ def add_version(
     versions = (*secret.versions, SecretVersion(now, deleted, False, author_key, 0, 0, origin))
     current, oldest, max_versions = secret.current + 1, secret.oldest, resolve_max_versions(config, secret)
     first = current - len(versions) + 1
-    trimmed = range(first, first)
+    trimmed_versions = range(first, first)
     if current - oldest >= max_versions:
         oldest = current - max_versions + 1
-        trimmed = range(first, max(first, oldest))
-        versions = versions[len(trimmed) :]
+        trimmed_versions = range(first, max(first, oldest))
+        versions = versions[len(trimmed_versions) :]
     changed = msgspec.structs.replace(
         secret, current=current, oldest=oldest, versions=versions, updated=now, authors=authors, updated_by=author_key
     )
-    return changed, trimmed
+    return changed, trimmed_versions
 
 
 def delete_versions(secret: SecretMetadata, numbers: set[int], now: int, author: Author) -> SecretMetadata:

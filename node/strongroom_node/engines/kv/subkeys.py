@@ -19,8 +19,8 @@ def strip_values(value: dict[str, Any], depth: int) -> dict[str, Any]:
     The nesting limit on stored secrets bounds the recursion.
     """
     return {
-        name: strip_values(inner, depth - 1) if isinstance(inner, dict) and inner and depth != 1 else None
-        for name, inner in value.items()
+        name: strip_values(child, depth - 1) if isinstance(child, dict) and child and depth != 1 else None
+        for name, child in value.items()
     }
 
 

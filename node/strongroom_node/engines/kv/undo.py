@@ -105,7 +105,7 @@ class SecretUndoer:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
         elif archived is not None and plan.restore is Source.SNAPSHOT:
             # The old ID may still be in use, by the trash or by a secret that was moved.
-            secret = msgspec.structs.replace(archived, id=generate_secret_id(), arrived=self.engine.now())
+            secret = msgspec.structs.replace(archived, id=generate_secret_id(), arrived_at=self.engine.now())
             bodies = [(n, self.archive.records[build_data_key(archived, n)]) for n in archived.list_stored_versions()]
             store_secret(self.engine, tx, name, secret, bodies=bodies)
         if secret is None:

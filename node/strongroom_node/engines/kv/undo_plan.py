@@ -71,7 +71,10 @@ def has_existed(secret: SecretMetadata, time: int) -> bool:
 
 def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
     """Return what a read of the secret's latest version returned at a time."""
-    age = next((age for age, one in enumerate(reversed(secret.versions)) if one.created <= time), len(secret.versions))
+    age = next(
+        (age for age, candidate in enumerate(reversed(secret.versions)) if candidate.created <= time),
+        len(secret.versions),
+    )
     later_times = [version.created for version in secret.versions[len(secret.versions) - age :]]
     if any(earlier > later for earlier, later in pairwise([*later_times, now])):
         return PastState(problem=Problem.OUT_OF_ORDER)  # the clock stepped back, and may have passed the time again

@@ -47,27 +47,27 @@ def require_upgraded(handler: Handler) -> Handler:
 
 async def finish_upgrade(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> None:
     """Upgrade until the deadline, or wait for the request that is upgrading. Raises BadRequest if secrets remain."""
-    waited = engine.upgrading.locked()
-    async with engine.upgrading:
+    was_locked = engine.upgrade_lock.locked()
+    async with engine.upgrade_lock:
         deadline = time.monotonic() + seconds_max
         while not engine.is_upgraded and engine.view.walk(UNVERSIONED, limit=1):
-            if waited or time.monotonic() > deadline:
+            if was_locked or time.monotonic() > deadline:
                 raise BadRequest(_UPGRADING)
             with engine.view.transaction() as tx:
-                done = upgrade_batch(engine, tx)
+                upgraded_count = upgrade_batch(engine, tx)
             await tx.commit()
-            waited = done == 0  # all remaining secrets are in flight in another request
+            was_locked = upgraded_count == 0  # all remaining secrets are in flight in another request
         engine.is_upgraded = True
 
 
 def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
     """Upgrade the next batch of secrets in one transaction, and return their number."""
     paths, now = tx.walk(UNVERSIONED, limit=BATCH_SECRETS_MAX), engine.now()
-    done = size = 0
+    upgraded_count = size = 0
     for path in paths:
         body = tx.get(UNVERSIONED + path)
         tx.delete(UNVERSIONED + path)
-        done += 1
+        upgraded_count += 1
         if body is None or tx.get(METADATA + path) is not None:
             continue
         secret = msgspec.structs.replace(new_secret(now), current=1, oldest=1, versions=(SecretVersion(now),))
@@ -75,4 +75,4 @@ def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
         size += len(body)
         if size > BATCH_BYTES_MAX:
             break
-    return done
+    return upgraded_count

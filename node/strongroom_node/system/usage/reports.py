@@ -196,7 +196,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current)
         written = 0 if version is None else version.created // MICROSECONDS
-        arrival_time = 0 if secret is None else secret.arrived // MICROSECONDS  # its earlier reads are not known
+        arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # its earlier reads are not known
         if last_read >= cutoff or max(written, arrival_time) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None

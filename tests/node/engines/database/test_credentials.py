@@ -275,16 +275,16 @@ async def test_next_password_is_hashed_in_advance(node, run_sql):
     for _ in range(3):
         leases.append(await node.request("read", "database/creds/readonly"))
         await engine._running.join()
-        assert engine._next is not None
-        assert engine._next[0] not in {item.data["password"] for item in leases}
-    spare = engine._next
+        assert engine._next_password is not None
+        assert engine._next_password[0] not in {item.data["password"] for item in leases}
+    spare = engine._next_password
     await node.request(
         "update", "sys/policies/password/digits", policy='length = 20\nrule "charset" { charset = "0123" }'
     )
     await node.request("update", "database/roles/readonly", credential_config={"password_policy": "digits"})
     leases.append(await node.request("read", "database/creds/readonly"))
     assert set(leases[-1].data["password"]) <= set("0123")
-    assert engine._next is spare
+    assert engine._next_password is spare
     for item in leases:
         assert run_sql("SELECT 1", item.data["username"], item.data["password"]) == [(1,)]
         await revoke(node, item)

@@ -242,13 +242,13 @@ async def test_another_users_lock_does_not_delay_the_lockout(harness):
 @pytest.mark.parametrize("administrator", ["superuser"])
 async def test_table_created_just_before_a_session_exits_is_not_dropped(harness, monkeypatch):
     lease = await harness.lease(CREATE + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)')
-    end_sessions = UserRevocation._end_sessions
+    end_sessions = UserRevocation._terminate_sessions
 
     async def create_table_first(revocation, users):
         harness.admin(f'SET ROLE "{lease.data["username"]}"; CREATE TABLE IF NOT EXISTS late (); RESET ROLE')
         return await end_sessions(revocation, users)
 
-    monkeypatch.setattr(UserRevocation, "_end_sessions", create_table_first)
+    monkeypatch.setattr(UserRevocation, "_terminate_sessions", create_table_first)
     await harness.fail_to_revoke(lease)
     assert harness.admin("TABLE late") == []
 

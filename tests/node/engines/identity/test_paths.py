@@ -201,7 +201,7 @@ async def test_group_can_be_created_read_updated_listed_and_deleted(identity):
 
 async def test_large_group_is_written_in_batches_and_detects_concurrent_updates(identity, monkeypatch):
     """A single transaction for 60,000 members would block all other requests."""
-    monkeypatch.setattr(group_paths, "_MEMBERS_STEP", 3)
+    monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
     entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(10)]
     group_id = await create(identity, "group", name="all", member_entity_ids=entity_ids)
     assert (await identity.body("read", f"group/id/{group_id}"))["member_entity_ids"] == sorted(entity_ids)

@@ -98,9 +98,9 @@ def _guard_parsing(url: str) -> Iterator[None]:
 
 
 def _reject_unsupported_options(options: Mapping[str, str]) -> None:
-    for name, advice in _FILE_OPTIONS.items():
+    for name, hint in _FILE_OPTIONS.items():
         if name in options and (name, options[name]) != ("sslrootcert", SYSTEM_CAS):
-            raise BadRequest(f"{name} would read a file on the node: {advice}")
+            raise BadRequest(f"{name} would read a file on the node: {hint}")
     if options.get("ssl_min_protocol_version") == "TLSv1.3":
         raise BadRequest("ssl_min_protocol_version=TLSv1.3 is not supported: set it on the server")
 

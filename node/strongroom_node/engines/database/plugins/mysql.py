@@ -171,7 +171,7 @@ class MySQLSession:
                 await self._lock_out(default)  # MySQL does not drop the definer of a view or routine
                 raise
         if usernames := [removal.change.username for removal in removals if removal.ends_sessions]:
-            await self._end_sessions(usernames)
+            await self._terminate_sessions(usernames)
         await self._restore_idle_timeout()
 
     async def _find_accounts(self, usernames: Sequence[str]) -> list[str]:
@@ -197,9 +197,9 @@ class MySQLSession:
                 with suppress(StatementRejected), _translate_errors():
                     await self._query(statement)
         with suppress(StatementRejected):
-            await self._end_sessions(usernames)
+            await self._terminate_sessions(usernames)
 
-    async def _end_sessions(self, usernames: Sequence[str]) -> None:
+    async def _terminate_sessions(self, usernames: Sequence[str]) -> None:
         """Terminate the users' sessions. Raises StatementRejected if the connection's user lacks the privileges."""
         try:
             with _translate_errors():
@@ -230,11 +230,13 @@ class MySQLSession:
             raise
         return [(str(name), str(host)) for name, host in rows]
 
-    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Return the users whose names start with `name_begin`, each with an empty mark."""
+    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+        """Return the users whose names start with `name_prefix`, each with an empty mark."""
         with _translate_errors():
-            begins = f"LEFT(user, {len(name_begin)}) = {_quote_string(name_begin)}"
-            rows = await self._query(f"SELECT DISTINCT user FROM mysql.user WHERE {begins} ORDER BY 1 LIMIT {limit}")  # noqa: S608
+            prefix_condition = f"LEFT(user, {len(name_prefix)}) = {_quote_string(name_prefix)}"
+            rows = await self._query(
+                f"SELECT DISTINCT user FROM mysql.user WHERE {prefix_condition} ORDER BY 1 LIMIT {limit}"  # noqa: S608
+            )
         await self._restore_idle_timeout()
         return {str(name): "" for (name,) in rows}
 
@@ -329,10 +331,10 @@ def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
 
     A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
     """
-    if not (tls.authority or tls.certificate):
+    if not (tls.ca_certificates or tls.certificate):
         return mode, tls
     if tls.skip_verify:
-        return "require", replace(tls, authority="")
+        return "require", replace(tls, ca_certificates="")
     return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 
 
@@ -343,10 +345,10 @@ def _quote_string(value: str) -> str:
 
 def _is_host_restricted(change: UserChange) -> bool:
     """Return whether the statements create a user that is restricted to specific hosts."""
-    places = re.findall(
+    host_patterns = re.findall(
         rf"{re.escape(change.username)}['\"`]?\s*@\s*['\"`]?([^'\"`\s;,]*)", "\n".join(change.statements)
     )
-    return any(host != "%" for host in places)
+    return any(host != "%" for host in host_patterns)
 
 
 def _get_error_code(error: Error) -> int:
@@ -356,15 +358,19 @@ def _get_error_code(error: Error) -> int:
 @contextmanager
 def _translate_errors(change: UserChange | None = None, username: str = "") -> Iterator[None]:
     """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
-    raised: Exception | None = None
+    translated_error: Exception | None = None
     try:
         yield
     except Error as error:
-        raised = error.__cause__ if isinstance(error.__cause__, OSError) else _convert_error(error, change, username)
+        translated_error = (
+            error.__cause__ if isinstance(error.__cause__, OSError) else _convert_error(error, change, username)
+        )
     except (RuntimeError, AttributeError):
-        raised = SystemUnreachable("the connection was lost")  # the driver accessed a stream it had already closed
-    if raised is not None:
-        raise raised
+        translated_error = SystemUnreachable(
+            "the connection was lost"
+        )  # the driver accessed a stream it had already closed
+    if translated_error is not None:
+        raise translated_error
 
 
 def _convert_error(error: Error, change: UserChange | None, username: str) -> Exception:

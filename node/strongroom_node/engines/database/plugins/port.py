@@ -77,7 +77,7 @@ class ServerInfo:
 class TLSFiles:
     """A connection's CA certificates, client certificate and key, in PEM."""
 
-    authority: str = ""
+    ca_certificates: str = ""
     certificate: str = ""
     key: str = field(default="", repr=False)
     server_name: str = ""
@@ -149,10 +149,10 @@ class DatabaseSession(Protocol):
     async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Remove the users that exist. A user that cannot be removed is locked out before the error is raised."""
 
-    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:
-        """Return the users whose marks start with `begin`, with their marks.
+    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:
+        """Return the users whose marks start with `mark_prefix`, with their marks.
 
-        A database without marks returns the users whose names start with `name_begin`.
+        A database without marks returns the users whose names start with `name_prefix`.
         """
 
     async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:

@@ -89,11 +89,11 @@ class PostgreSQLSession:
         # A COMMIT that waits for a synchronous standby has no timeout.
         self.server = ServerInfo(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
         self.version: int = connection.get_server_version().major
-        self._drafted: UserChange | None = None
+        self._prepared_change: UserChange | None = None
 
     async def begin(self) -> bool:
         """Begin a transaction with server-side timeouts. Return False if the server is read-only."""
-        self._drafted = None
+        self._prepared_change = None
         with _translate_errors():
             try:
                 await self._connection.execute(_BEGIN)
@@ -116,11 +116,11 @@ class PostgreSQLSession:
         """Run the statements and store the mark as a comment, without committing."""
         if not _ends_transaction(change):
             await self._send(change, *_append_mark(change, mark))
-            self._drafted = change
+            self._prepared_change = change
 
     async def create_user(self, change: UserChange, mark: str) -> None:
-        """Commit the draft, or run the statements if there is none."""
-        if self._drafted is change:
+        """Commit the prepared change, or run the statements if there is none."""
+        if self._prepared_change is change:
             await self._send(change, "COMMIT")
             return
         try:
@@ -155,11 +155,17 @@ class PostgreSQLSession:
         with _translate_errors():
             return list(await self._connection.fetch(text, *arguments))
 
-    async def finish(self, statements: Sequence[str], ending: str = "COMMIT", change: UserChange | None = None) -> None:
+    async def finish(
+        self, statements: Sequence[str], end_command: str = "COMMIT", change: UserChange | None = None
+    ) -> None:
         """Run statements, end the transaction and begin the next. See `postgresql_revocation.Transactions`."""
-        begin = f"{_BEGIN}; {_SAFE_PATH}; {_SHORT_LOCKS}"
+        begin_sql = f"{_BEGIN}; {_SAFE_PATH}; {_SHORT_LOCKS}"
         await self._send(
-            change or UserChange("", written="\n".join(statements)), *statements, ending, begin, recovery=begin
+            change or UserChange("", written="\n".join(statements)),
+            *statements,
+            end_command,
+            begin_sql,
+            recovery=begin_sql,
         )
 
     async def has_user(self, username: str) -> bool:
@@ -186,11 +192,13 @@ class PostgreSQLSession:
 
     async def _run_custom_removals(self, removals: Sequence[UserRemoval]) -> None:
         """Run the operator's revocation statements, and lock out each user for which they fail."""
-        if ending := [removal for removal in removals if removal.ends_sessions]:
-            await UserRevocation(self, ending).lock_out()  # a user that can still log in would just reconnect
+        if terminating_removals := [removal for removal in removals if removal.ends_sessions]:
+            await UserRevocation(
+                self, terminating_removals
+            ).lock_out()  # a user that can still log in would just reconnect
         if len(removals) > 1 and await self._try_custom_removals(removals) is None:
             return
-        failures = [(each, error) for each in removals if (error := await self._try_custom_removals([each]))]
+        failures = [(removal, error) for removal in removals if (error := await self._try_custom_removals([removal]))]
         if failures:
             with suppress(StatementRejected):
                 await UserRevocation(self, [removal for removal, _ in failures]).lock_out()
@@ -207,9 +215,9 @@ class PostgreSQLSession:
             return error
         return None
 
-    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
         """Return the roles whose marks have a prefix, with their marks."""
-        rows = await self._query_catalog(_MARKED, begin, limit)
+        rows = await self._query_catalog(_MARKED, mark_prefix, limit)
         await self._send(UserChange(""), "COMMIT")
         return dict(rows)
 
@@ -291,13 +299,13 @@ def _combine_removals(removals: Sequence[UserRemoval]) -> UserChange:
     """Combine the text of several removals that error messages may quote."""
     changes = [removal.change for removal in removals]
     return UserChange(
-        "", written="\n".join((*(each.username for each in changes), *(each.written for each in changes)))
+        "", written="\n".join((*(change.username for change in changes), *(change.written for change in changes)))
     )
 
 
 def _build_ssl_argument(mode: str, files: TLSFiles) -> Any:
     """Return asyncpg's `ssl` argument for an `sslmode`."""
-    if mode in {"allow", "prefer"} and not (files.authority or files.certificate):
+    if mode in {"allow", "prefer"} and not (files.ca_certificates or files.certificate):
         return mode
     return build_client_context(mode, files) or False
 
@@ -305,15 +313,15 @@ def _build_ssl_argument(mode: str, files: TLSFiles) -> Any:
 @contextmanager
 def _translate_errors(change: UserChange | None = None, username: str = "") -> Iterator[None]:
     """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
-    raised: Exception | None = None
+    translated_error: Exception | None = None
     try:
         yield
     except PostgresError as error:
-        raised = _convert_error(error, change, username)
+        translated_error = _convert_error(error, change, username)
     except (InterfaceError, InternalClientError, asyncio.IncompleteReadError) as error:
-        raised = SystemUnreachable(type(error).__name__)
-    if raised is not None:
-        raise raised
+        translated_error = SystemUnreachable(type(error).__name__)
+    if translated_error is not None:
+        raise translated_error
 
 
 def _is_unreachable(error: PostgresError) -> bool:
@@ -322,7 +330,7 @@ def _is_unreachable(error: PostgresError) -> bool:
 
 def _convert_error(error: PostgresError, change: UserChange | None, username: str) -> Exception:
     code = str(error.sqlstate)
-    written, known, secrets = (
+    written, public_values, secrets = (
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
     )
     server_message = str(
@@ -333,7 +341,7 @@ def _convert_error(error: PostgresError, change: UserChange | None, username: st
         server_message += f": {error.detail}"
     elif code == _TOO_LARGE:
         server_message += "; grant privileges to a group role once, and that role to the users"
-    text = f"{error.severity or 'ERROR'}: {redact_message(server_message, written, known, secrets)} (SQLSTATE {code})"
+    text = f"{error.severity or 'ERROR'}: {redact_message(server_message, written, public_values, secrets)} (SQLSTATE {code})"
     if wants_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")
     if username and (login_error := _classify_login_error(error, server_message)):

@@ -4,7 +4,7 @@ The steps commit separately, so that a later failure restores no access:
 
 1. Disable the login, and revoke attributes, memberships and privileges.
 2. Terminate the sessions that could retain access.
-3. Drop the user. One that owns objects stays as their powerless owner, under a new name.
+3. Drop the user. One that owns objects stays as their unprivileged owner, under a new name.
 
 Objects keep their owner because functions, views, rules and index expressions run with the owner's privileges. Even a
 shared role without privileges would give one revoked user's functions the tables of all the others.
@@ -43,7 +43,7 @@ class Transactions(Protocol):
     async def query(self, text: str, *arguments: Any) -> list[Any]:
         """Return the rows of a query."""
 
-    async def finish(self, statements: Sequence[str], ending: str = "COMMIT") -> None:
+    async def finish(self, statements: Sequence[str], end_command: str = "COMMIT") -> None:
         """Run statements, end the transaction and begin the next. An error rolls the transaction back."""
 
 
@@ -57,21 +57,21 @@ class UserRevocation:
 
     async def run(self) -> None:
         """Lock the users out, then drop them. Raises StatementRejected or Unavailable if one is left to retry."""
-        error = await self._revoke(ends_all_sessions=False)
-        if error is not None and await self._end_sessions(await self._load_users()):
-            error = await self._revoke(ends_all_sessions=True)  # an open transaction may have blocked the drop
+        error = await self._revoke(terminate_all_sessions=False)
+        if error is not None and await self._terminate_sessions(await self._load_users()):
+            error = await self._revoke(terminate_all_sessions=True)  # an open transaction may have blocked the drop
         if error is not None:
             raise error
 
-    async def _revoke(self, *, ends_all_sessions: bool) -> RequestError | None:
-        users, lockout_error = await self.lock_out(ends_all_sessions=ends_all_sessions)
+    async def _revoke(self, *, terminate_all_sessions: bool) -> RequestError | None:
+        users, lockout_error = await self.lock_out(terminate_all_sessions=terminate_all_sessions)
         scripts = [await self._plan_for_owner(user) if user.owns_objects else self._plan_drop(user) for user in users]
         error = await self._apply_scripts(scripts)
         if error is None or lockout_error is None:
             return error
         return type(error)("; ".join(dict.fromkeys([*error.messages, *lockout_error.messages])))
 
-    async def lock_out(self, *, ends_all_sessions: bool = True) -> tuple[list[CatalogUser], RequestError | None]:
+    async def lock_out(self, *, terminate_all_sessions: bool = True) -> tuple[list[CatalogUser], RequestError | None]:
         """Run steps 1 and 2 as far as possible. Return the users' state afterwards, and the first error."""
         before = await self._load_users()
         if any(user.is_connection_user for user in before):
@@ -87,12 +87,12 @@ class UserRevocation:
         # in may have lost its memberships in an earlier attempt.
         unsafe = {user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in}
         unsafe |= {user.oid for user in users if user.has_dependents or not user.has_no_login_or_privileges}
-        unsafe |= {user.oid for user in users if ends_all_sessions or self._removals[user.name].ends_sessions}
+        unsafe |= {user.oid for user in users if terminate_all_sessions or self._removals[user.name].ends_sessions}
         # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
-        if others := [user.oid for user in users if user.oid not in unsafe]:
-            unsafe |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, others)}
+        if other_oids := [user.oid for user in users if user.oid not in unsafe]:
+            unsafe |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, other_oids)}
         if unsafe:
-            await self._end_sessions([user for user in users if user.oid in unsafe])
+            await self._terminate_sessions([user for user in users if user.oid in unsafe])
             users = await self._load_users()  # DROP OWNED would destroy what a session created just before it exited
         return users, error
 
@@ -125,13 +125,13 @@ class UserRevocation:
         for script in scripts:
             if error := await self._try_statements([script]):
                 errors.append(error)
-                if sum(isinstance(each, Unavailable) for each in errors) == LOCK_TIMEOUTS_MAX:
+                if sum(isinstance(failure, Unavailable) for failure in errors) == LOCK_TIMEOUTS_MAX:
                     break
         return errors[0] if errors else None
 
-    async def _try_statements(self, statements: Sequence[str], ending: str = "COMMIT") -> RequestError | None:
+    async def _try_statements(self, statements: Sequence[str], end_command: str = "COMMIT") -> RequestError | None:
         try:
-            await self._session.finish(statements, ending)
+            await self._session.finish(statements, end_command)
         except SystemUnreachable:
             raise
         except (StatementRejected, Unavailable) as error:
@@ -140,7 +140,7 @@ class UserRevocation:
 
     # --- sessions
 
-    async def _end_sessions(self, users: Sequence[CatalogUser]) -> bool:
+    async def _terminate_sessions(self, users: Sequence[CatalogUser]) -> bool:
         """Terminate the users' sessions and wait until they are gone. Return whether there were any."""
         loop = asyncio.get_running_loop()
         deadline, had_sessions = loop.time() + SESSION_EXIT_SECONDS, False
@@ -204,11 +204,11 @@ class UserRevocation:
         name = _quote_name(user)
         option = " WITH INHERIT TRUE" if self._session.version >= GRANT_OPTIONS_VERSION else ""
         if not is_inherited:
-            preparation = f"GRANT {name} TO {new_owner}{option}; SET LOCAL ROLE {new_owner}; "
+            setup_sql = f"GRANT {name} TO {new_owner}{option}; SET LOCAL ROLE {new_owner}; "
         else:
-            preparation = "" if user.is_inherited else f"GRANT {name} TO CURRENT_USER{option}; "
-        reassignment = f"REASSIGN OWNED BY {name} TO {new_owner}; DROP OWNED BY {name}"
-        return f"{preparation}{reassignment}; RESET ROLE; DROP ROLE {name}"
+            setup_sql = "" if user.is_inherited else f"GRANT {name} TO CURRENT_USER{option}; "
+        reassign_sql = f"REASSIGN OWNED BY {name} TO {new_owner}; DROP OWNED BY {name}"
+        return f"{setup_sql}{reassign_sql}; RESET ROLE; DROP ROLE {name}"
 
 
 def _quote_name(user: CatalogUser) -> str:

@@ -121,11 +121,11 @@ class RedisSession:
             return _SAVE_FAILED
         return ""
 
-    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Return the users whose names start with `name_begin`, each with an empty mark."""
+    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+        """Return the users whose names start with `name_prefix`, each with an empty mark."""
         reply = await self._execute("ACL", "USERS")
         names = [str(name) for name in reply] if isinstance(reply, list) else []
-        return dict.fromkeys(sorted(name for name in names if name.startswith(name_begin))[:limit], "")
+        return dict.fromkeys(sorted(name for name in names if name.startswith(name_prefix))[:limit], "")
 
     async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:  # noqa: ARG002
         """Return no memberships: Redis has no roles."""

@@ -23,8 +23,8 @@ def compute_scram_verifier(password: str) -> str:
     if not password.isascii():
         return password
     salt = random_bytes(SALT_BYTES)
-    salted = PBKDF2HMAC(SHA256(), 32, salt, ITERATIONS).derive(password.encode())  # twice as fast as hashlib's
-    client_key, server_key = (hmac.digest(salted, name, "sha256") for name in (b"Client Key", b"Server Key"))
+    salted_password = PBKDF2HMAC(SHA256(), 32, salt, ITERATIONS).derive(password.encode())  # twice as fast as hashlib's
+    client_key, server_key = (hmac.digest(salted_password, name, "sha256") for name in (b"Client Key", b"Server Key"))
     stored_key = hashlib.sha256(client_key).digest()
     return (
         f"SCRAM-SHA-256${ITERATIONS}:{_encode_base64(salt)}${_encode_base64(stored_key)}:{_encode_base64(server_key)}"

@@ -32,7 +32,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     lists = {field: tuple(request.get(field, [])) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
     changes: dict[str, Any] = {field: value for field, value in lists.items() if request.has(field)}
 
-    def decide(before: Enforcement) -> Enforcement:
+    def apply_fields(before: Enforcement) -> Enforcement:
         after = msgspec.structs.replace(before, name=name, **changes)
         if not after.mfa_method_ids:
             raise BadRequest("missing method ids")
@@ -41,8 +41,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         _validate_targets(engine, lists)
         return after
 
-    await engine.store.mfa.put_enforcement(name, decide)
-    mounts = filter(None, map(engine.mount_of, lists["auth_method_accessors"]))
+    await engine.store.mfa.put_enforcement(name, apply_fields)
+    mounts = filter(None, map(engine.find_mount, lists["auth_method_accessors"]))
     has_token = _TOKEN in lists["auth_method_types"] or any(mount.type == _TOKEN for mount in mounts)
     return Response(warnings=[_TOKEN_WARNING]) if has_token else None
 
@@ -50,7 +50,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:
     """Raise BadRequest for an unknown target, because a misspelled one would protect nothing."""
     store = engine.store
-    mounts = [engine.mount_of(accessor) for accessor in targets_by_field["auth_method_accessors"]]
+    mounts = [engine.find_mount(accessor) for accessor in targets_by_field["auth_method_accessors"]]
     if not all(mount is not None and mount.is_auth for mount in mounts):
         raise BadRequest("one of the auth method accessors provided is invalid")
     if not {_TOKEN, *engine.auth_types()}.issuperset(targets_by_field["auth_method_types"]):

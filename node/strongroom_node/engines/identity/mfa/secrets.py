@@ -85,7 +85,7 @@ def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
 
 
 _METHOD: Final[dict[str, Field]] = {"method_id": Text("ID of the TOTP method.", required=True)}
-_BOTH: Final[dict[str, Field]] = {**_METHOD, "entity_id": Text("ID of the entity.", required=True)}
+_METHOD_AND_ENTITY: Final[dict[str, Field]] = {**_METHOD, "entity_id": Text("ID of the entity.", required=True)}
 
 PATHS = (
     Path(
@@ -96,9 +96,14 @@ PATHS = (
     ),
     Path(
         "mfa/method/totp/admin-generate",
-        fields=_BOTH,
+        fields=_METHOD_AND_ENTITY,
         update=generate_for_entity,
         help="Generate an entity's TOTP secret.",
     ),
-    Path("mfa/method/totp/admin-destroy", fields=_BOTH, update=destroy, help="Delete an entity's TOTP secret."),
+    Path(
+        "mfa/method/totp/admin-destroy",
+        fields=_METHOD_AND_ENTITY,
+        update=destroy,
+        help="Delete an entity's TOTP secret.",
+    ),
 )

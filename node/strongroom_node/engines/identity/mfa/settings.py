@@ -39,9 +39,9 @@ def parse_totp_settings(request: Request) -> MethodSettings:
         raise BadRequest("skew must be 0 or 1")
     if not 0 <= request.get("qr_size") <= PIXELS_MAX:
         raise BadRequest(f"qr_size must be between 0 and {PIXELS_MAX}")
-    tries = request.get("max_validation_attempts") or _ATTEMPTS_DEFAULT
-    if not 0 < tries <= ATTEMPTS_MAX:
-        raise BadRequest("max_validation_attempts must be greater than zero" if tries < 0 else "too many attempts")
+    attempts = request.get("max_validation_attempts") or _ATTEMPTS_DEFAULT
+    if not 0 < attempts <= ATTEMPTS_MAX:
+        raise BadRequest("max_validation_attempts must be greater than zero" if attempts < 0 else "too many attempts")
     return TOTPSettings(
         issuer=issuer,
         period=period,
@@ -50,7 +50,7 @@ def parse_totp_settings(request: Request) -> MethodSettings:
         algorithm=request.get("algorithm"),
         digits=request.get("digits"),
         skew=request.get("skew"),
-        max_validation_attempts=tries,
+        max_validation_attempts=attempts,
     )
 
 

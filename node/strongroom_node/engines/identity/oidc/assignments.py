@@ -13,8 +13,8 @@ def is_entity_assigned(engine: IdentityEngine, entity_id: str, client: OIDCClien
     """Return whether the entity is active and one of the client's assignments includes it or one of its groups."""
     if not engine.store.is_active(entity_id):
         return False
-    direct, inherited = engine.store.list_group_ids(entity_id)
-    groups = {*direct, *inherited, ANY}
+    direct_ids, inherited_ids = engine.store.list_group_ids(entity_id)
+    groups = {*direct_ids, *inherited_ids, ANY}
     assignments = (ASSIGNMENTS.get(engine.store.oidc, name) for name in client.assignments)
     return any(
         {entity_id, ANY} & set(assignment.entity_ids) or groups & set(assignment.group_ids)

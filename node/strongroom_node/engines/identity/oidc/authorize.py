@@ -35,8 +35,8 @@ async def authorize(engine: IdentityEngine, request: Request) -> Response | None
     state = str(request.get("state", ""))
     try:
         grant = _build_grant(engine, request)
-    except OAuthError as refusal:
-        return refusal.to_response(state)
+    except OAuthError as error:
+        return error.to_response(state)
     with engine.store.oidc.transaction() as tx:
         code = grants.issue_grant(tx, CODE, grant, get_unix_time(engine) + grants.CODE_TTL_SECONDS)
     await tx.commit()
@@ -55,9 +55,9 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
         raise build_invalid_request_error("redirect_uri parameter is required")
     if not any(is_redirect(registered, redirect_uri) for registered in client.redirect_uris):
         raise OAuthError("invalid_redirect_uri", "redirect_uri is not allowed for the client")
-    for absent in ("request", "request_uri"):
-        if absent in request.data:
-            raise OAuthError(f"{absent}_not_supported", f"{absent} parameter is not supported")
+    for unsupported_field in ("request", "request_uri"):
+        if unsupported_field in request.data:
+            raise OAuthError(f"{unsupported_field}_not_supported", f"{unsupported_field} parameter is not supported")
     scopes = request.get("scope", "").split()
     if OPENID not in scopes:
         raise build_invalid_request_error('scope parameter must contain the "openid" value')
@@ -74,7 +74,7 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
         scopes=tuple(sorted(set(scopes) & set(provider.scopes_supported))),
         redirect_uri=redirect_uri,
         nonce=request.get("nonce", ""),
-        authenticated=_require_recent_login(engine, request),
+        auth_time=_require_recent_login(engine, request),
         code_challenge=challenge,
         code_challenge_method=method,
     )

@@ -30,8 +30,8 @@ async def handle_token(engine: IdentityEngine, request: Request) -> Response | N
     """Exchange an authorization code for an ID token and an access token."""
     try:
         return await _exchange_code(engine, request)
-    except OAuthError as refusal:
-        return refusal.to_response(authenticate="Basic")
+    except OAuthError as error:
+        return error.to_response(authenticate="Basic")
 
 
 async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
@@ -43,9 +43,9 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     _check_client_allowed(engine, provider, client)
     if request.get("grant_type", "") != _GRANT_TYPE:
         raise OAuthError("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
-    for needed in ("code", "redirect_uri"):
-        if not request.get(needed, ""):
-            raise build_invalid_request_error(f"{needed} parameter is required")
+    for required_field in ("code", "redirect_uri"):
+        if not request.get(required_field, ""):
+            raise build_invalid_request_error(f"{required_field} parameter is required")
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:  # the code is consumed even if the exchange fails
         grant = grants.consume_grant(tx, CODE, request.get("code"), now)
@@ -74,8 +74,8 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     }
     if grant.nonce:
         claims["nonce"] = grant.nonce
-    if grant.authenticated:
-        claims["auth_time"] = grant.authenticated
+    if grant.auth_time:
+        claims["auth_time"] = grant.auth_time
     id_token = await keyring.sign(engine, key, claims)
     token_response = {
         "token_type": "Bearer",
@@ -146,8 +146,10 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
     for name in grant.scopes:
         scope = SCOPES.get(engine.store.oidc, name)
         scope_claims = {} if scope is None else template.render_claims(scope.template, identity, now)
-        if twice := claims.keys() & scope_claims.keys():
-            raise build_invalid_request_error(f'more than one of the requested scopes sets the claim "{min(twice)}"')
+        if duplicate_claims := claims.keys() & scope_claims.keys():
+            raise build_invalid_request_error(
+                f'more than one of the requested scopes sets the claim "{min(duplicate_claims)}"'
+            )
         claims |= scope_claims
     return {**claims, "sub": identity.id}
 
@@ -157,9 +159,9 @@ async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response 
     try:
         grant, client = _resolve_access_token(engine, request)
         return plain(_build_claims(engine, grant, client, get_unix_time(engine)))
-    except OAuthError as refusal:
-        challenge_header = f'Bearer error="{refusal.error}",error_description="{refusal.description}"'
-        return refusal.to_response(authenticate=challenge_header)
+    except OAuthError as error:
+        challenge_header = f'Bearer error="{error.error}",error_description="{error.description}"'
+        return error.to_response(authenticate=challenge_header)
 
 
 def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCClient]:

@@ -26,10 +26,10 @@ def validate_issuer_url(text: str) -> str:
         return ""
     try:
         parts = urlsplit(text)
-        is_right = bool(parts.hostname) and parts.scheme in {"http", "https"} and (parts.port or 1) > 0
+        is_valid = bool(parts.hostname) and parts.scheme in {"http", "https"} and (parts.port or 1) > 0
     except ValueError:
-        is_right = False
-    if not is_right or text.lower() != f"{parts.scheme}://{parts.netloc}".lower() or "@" in parts.netloc:
+        is_valid = False
+    if not is_valid or text.lower() != f"{parts.scheme}://{parts.netloc}".lower() or "@" in parts.netloc:
         raise BadRequest(
             "invalid issuer, which must include only a scheme, host, and optional port (e.g. https://example.com:8200)"
         )

@@ -50,14 +50,14 @@ class _Registry(JWSRegistry):
         return self.algorithms[name]
 
 
-_READING: Final = _Registry()
+_VERIFICATION_REGISTRY: Final = _Registry()
 
 
 def generate_key_pair(algorithm: str) -> SigningKey:
     """Generate a key pair. RSA takes 50 ms or more."""
     private: Any = _GENERATORS[algorithm]()  # its type matches the key class chosen below
-    named: KeyParameters = {"kid": random_uuid(), "alg": algorithm, "use": "sig"}
-    public = _CLASSES[algorithm[:2]].import_key(private.public_key(), named).as_dict(private=False)
+    parameters: KeyParameters = {"kid": random_uuid(), "alg": algorithm, "use": "sig"}
+    public = _CLASSES[algorithm[:2]].import_key(private.public_key(), parameters).as_dict(private=False)
     return SigningKey(private=_encode_private_key(private), public={name: str(value) for name, value in public.items()})
 
 
@@ -95,7 +95,7 @@ def sign(key: Key, public: dict[str, str], claims: dict[str, Any]) -> str:
 def read_key_id(text: str) -> str:
     """Return a token's unverified key ID (`kid`). Raise TokenInvalid if the token is malformed."""
     try:
-        header = jws.extract_compact(text.encode(), registry=_READING).headers()
+        header = jws.extract_compact(text.encode(), registry=_VERIFICATION_REGISTRY).headers()
         return str(header.get("kid", ""))
     except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
         raise TokenInvalid("error parsing token: it is not a signed JWT") from None

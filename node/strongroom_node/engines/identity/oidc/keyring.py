@@ -40,8 +40,8 @@ class LoadedNamedKey:
     def iter_public_keys(self, now: int) -> Iterator[dict[str, str]]:
         """Yield the public keys to publish: the current key, the next key, and retired keys that have not expired."""
         yield self.record.signing.public
-        yield self.record.following.public
-        yield from (key.public for key in self.record.retired if key.ends > now)
+        yield self.record.next_key.public
+        yield from (key.public for key in self.record.retired if key.expires_at > now)
 
 
 def find_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey | None:
@@ -80,32 +80,32 @@ async def ensure_default_key(engine: IdentityEngine, name: str) -> None:
     """Create the default key if `name` refers to it and it does not exist yet."""
     if name != DEFAULT or engine.store.oidc.index_of(KEYS.folder + DEFAULT):
         return
-    one, two = await generate_key_pairs(engine, DEFAULT_ALGORITHM, 2)
+    signing_key, next_key = await generate_key_pairs(engine, DEFAULT_ALGORITHM, 2)
     with engine.store.oidc.transaction() as tx:
         if KEYS.get(tx, DEFAULT) is None:
-            KEYS.put(tx, DEFAULT, None, build_default_key(one, two, get_unix_time(engine)))
+            KEYS.put(tx, DEFAULT, None, build_default_key(signing_key, next_key, get_unix_time(engine)))
     await tx.commit()
 
 
-def build_default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
+def build_default_key(signing_key: SigningKey, next_key: SigningKey, now: int) -> NamedKey:
     """Build the default key with its initial settings."""
     return NamedKey(
         algorithm=DEFAULT_ALGORITHM,
         allowed_client_ids=(ANY,),
         rotation_period=DAY,
         verification_ttl=DAY,
-        signing=one,
-        following=two,
+        signing=signing_key,
+        next_key=next_key,
         rotated=now,
     )
 
 
 def build_rotated_key(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> NamedKey:
     """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
-    old = SigningKey(public=key.signing.public, ends=now + verification_ttl)
-    unexpired_keys = tuple(one for one in key.retired if one.ends > now)
+    retired_key = SigningKey(public=key.signing.public, expires_at=now + verification_ttl)
+    unexpired_keys = tuple(old_key for old_key in key.retired if old_key.expires_at > now)
     return msgspec.structs.replace(
-        key, signing=key.following, following=new, retired=(*unexpired_keys, old), rotated=now
+        key, signing=key.next_key, next_key=new, retired=(*unexpired_keys, retired_key), rotated=now
     )
 
 
@@ -134,8 +134,8 @@ async def rotate_due_keys(engine: IdentityEngine) -> None:
     """Rotate each key that is due, once."""
     now = get_unix_time(engine)
     for entry in engine.store.oidc.walk(DUE, limit=PAGE_SIZE):
-        at, _, name = entry.partition("/")
-        if int(at, 16) > now:
+        due_hex, _, name = entry.partition("/")
+        if int(due_hex, 16) > now:
             return
         try:
             await rotate_key(engine, name, if_due=True)

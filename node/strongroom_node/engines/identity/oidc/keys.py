@@ -31,14 +31,14 @@ _API_KEYS: Final = Records(
 
 def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, Any]:
     """Return the key's settings after this write. Raise BadRequest if they are invalid."""
-    old = before or _DEFAULTS
+    current_settings = before or _DEFAULTS
     new_settings: dict[str, Any] = {
-        "algorithm": request.fields.get("algorithm", old.algorithm),
+        "algorithm": request.fields.get("algorithm", current_settings.algorithm),
         "allowed_client_ids": tuple(
             request.fields.get("allowed_client_ids", before.allowed_client_ids if before else ())
         ),
-        "rotation_period": int(request.fields.get("rotation_period", old.rotation_period)),
-        "verification_ttl": int(request.fields.get("verification_ttl", old.verification_ttl)),
+        "rotation_period": int(request.fields.get("rotation_period", current_settings.rotation_period)),
+        "verification_ttl": int(request.fields.get("verification_ttl", current_settings.verification_ttl)),
     }
     if new_settings["algorithm"] not in ALGORITHMS:
         raise BadRequest(f'unknown signing algorithm "{new_settings["algorithm"][:32]}"')
@@ -56,18 +56,18 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     before = KEYS.get(engine.store.oidc, name)
     requested = _resolve_settings(request, before)
     is_new = before is None or before.algorithm != requested["algorithm"]
-    fresh = await keyring.generate_key_pairs(engine, requested["algorithm"], 2) if is_new else []
+    new_pairs = await keyring.generate_key_pairs(engine, requested["algorithm"], 2) if is_new else []
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
         requested = _resolve_settings(request, before)
-        if fresh:
+        if new_pairs:
             retired = (
                 ()
                 if before is None
-                else keyring.build_rotated_key(before, fresh[1], now, before.verification_ttl).retired
+                else keyring.build_rotated_key(before, new_pairs[1], now, before.verification_ttl).retired
             )
-            after = NamedKey(signing=fresh[0], following=fresh[1], retired=retired, rotated=now, **requested)
+            after = NamedKey(signing=new_pairs[0], next_key=new_pairs[1], retired=retired, rotated=now, **requested)
         elif before is None:
             raise BadRequest(f'key "{name}" was deleted concurrently')
         else:

@@ -50,13 +50,16 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 def _warn_of_duplicate_claims(engine: IdentityEngine, provider: OIDCProvider) -> Iterator[str]:
     """Yield a warning for each claim that several scopes produce. A login cannot request such scopes together."""
-    makers: dict[str, str] = {}
+    scopes_by_claim: dict[str, str] = {}
     for name in provider.scopes_supported:
         scope = SCOPES.get(engine.store.oidc, name)
         for claim in () if scope is None else template.validate_template(scope.template):
-            if claim in makers:
-                yield (f'scopes "{makers[claim]}" and "{name}" both set the claim "{claim}": request only one of them')
-            makers.setdefault(claim, name)
+            if claim in scopes_by_claim:
+                yield (
+                    f'scopes "{scopes_by_claim[claim]}" and "{name}" both set the claim "{claim}": '
+                    'request only one of them'
+                )
+            scopes_by_claim.setdefault(claim, name)
 
 
 def _describe_provider(engine: IdentityEngine, name: str, provider: OIDCProvider) -> dict[str, Any]:
@@ -74,12 +77,12 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     client_id = request.get("allowed_client_id", "")
     names = PROVIDERS.names(engine.store.oidc, *request.page)
     named_providers = ((name, find_provider(engine, name)) async for name in pace(names))
-    shown = {
+    key_info = {
         name: encode_if_many(_describe_provider(engine, name, provider), len(names))
         async for name, provider in named_providers
         if provider is not None and (not client_id or provider.allows_client(client_id))
     }
-    return listing(list(shown), shown)
+    return listing(list(key_info), key_info)
 
 
 # --- discovery endpoints for clients
@@ -131,7 +134,7 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
 
 _NAME: Final = Text("Name of the provider.")
 
-_LISTED, _ONE = PROVIDERS.paths(
+_LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
     "oidc/provider/{name}",
     fields={
         "name": _NAME,
@@ -148,8 +151,8 @@ _LISTED, _ONE = PROVIDERS.paths(
 _CLIENT: Final = {"allowed_client_id": Text("List only the providers that this client may use.", query=True)}
 
 PATHS = (
-    replace(_LISTED, fields={**_LISTED.fields, **_CLIENT}),
-    _ONE,
+    replace(_LIST_PATH, fields={**_LISTED.fields, **_CLIENT}),
+    _ITEM_PATH,
     Path(
         "oidc/provider/{name}/.well-known/openid-configuration",
         fields={"name": _NAME},

@@ -27,19 +27,19 @@ class SigningKey(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
 
     public: dict[str, str]
     private: bytes = b""
-    ends: int = 0
+    expires_at: int = msgspec.field(name="ends", default=0)
     """When a retired key stops verifying tokens; 0 for the current and the next key."""
 
 
 class NamedKey(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
-    """A rotating key. `following` signs after the next rotation, and is published in advance."""
+    """A rotating key. `next_key` signs after the next rotation, and is published in advance."""
 
     algorithm: str
     allowed_client_ids: tuple[str, ...]
     rotation_period: int
     verification_ttl: int
     signing: SigningKey
-    following: SigningKey
+    next_key: SigningKey = msgspec.field(name="following")
     retired: tuple[SigningKey, ...] = ()
     rotated: int
 
@@ -111,6 +111,6 @@ class Grant(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     scopes: tuple[str, ...] = ()
     redirect_uri: str = ""
     nonce: str = ""
-    authenticated: int = 0
+    auth_time: int = msgspec.field(name="authenticated", default=0)
     code_challenge: str = ""
     code_challenge_method: str = ""

@@ -51,8 +51,8 @@ def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: 
         tx.put(_build_due_path(after.next_rotation_time, name), b"")
 
 
-def _build_due_path(at: int, name: str) -> str:
-    return f"{DUE}{at:016x}/{name}"
+def _build_due_path(due_at: int, name: str) -> str:
+    return f"{DUE}{due_at:016x}/{name}"
 
 
 def find_key_references(tx: Transaction, name: str) -> dict[str, dict[str, int]]:

@@ -79,8 +79,8 @@ def _resolve_placeholder(selector: str, identity: IdentityContext, now: int) -> 
         return render_template(f"{{{{{selector}}}}}", identity) or ""
     if alias_match := _TIME.fullmatch(selector):
         try:
-            moved = int(parse_duration(alias_match[2] or 0))
+            offset_seconds = int(parse_duration(alias_match[2] or 0))
         except DurationInvalid as error:
             raise BadRequest(f"error parsing template: {error}") from None
-        return now - moved if alias_match[1] == "minus" else now + moved
+        return now - offset_seconds if alias_match[1] == "minus" else now + offset_seconds
     raise BadRequest("error parsing template: no value could be found for one of the template directives")

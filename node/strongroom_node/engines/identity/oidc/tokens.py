@@ -116,8 +116,8 @@ def _verify_signature(engine: IdentityEngine, text: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless one of the published keys signed it."""
     if len(text) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
-    named = read_key_id(text)
-    public = next((public for public in _list_public_keys(engine) if public["kid"] == named), None)
+    key_id = read_key_id(text)
+    public = next((public for public in _list_public_keys(engine) if public["kid"] == key_id), None)
     if public is None:
         raise TokenInvalid("unable to validate the token signature: its key is unknown or has expired")
     return verify(public, text)

@@ -220,7 +220,7 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
 }
 
-_LIST, _ONE = ROLES.paths(
+_LIST_PATH, _ITEM_PATH = ROLES.paths(
     "roles/{name}",
     fields=_FIELDS,
     describe=describe_role,
@@ -228,4 +228,4 @@ _LIST, _ONE = ROLES.paths(
     help="Create, read, update and delete roles.",
     list_help="List the names of roles.",
 )
-PATHS = (_LIST, replace(_ONE, patch=write))
+PATHS = (_LIST_PATH, replace(_ITEM_PATH, patch=write))

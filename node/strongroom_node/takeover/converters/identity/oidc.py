@@ -89,9 +89,9 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
         expiry = int(entry.time("expire_at")) or now + settings["verification_ttl"]
         record = mount.get(_PUBLIC_KEYS + key_id)
         if record is not None and expiry > now and key_id not in {signing.public["kid"], following.public["kid"]}:
-            retired.append(SigningKey(public=jws.import_key(decode_json(item.read(record))).public, ends=expiry))
+            retired.append(SigningKey(public=jws.import_key(decode_json(item.read(record))).public, expires_at=expiry))
     rotated = (int(fields.time("next_rotation")) or now) - settings["rotation_period"]
-    return NamedKey(signing=signing, following=following, retired=tuple(retired), rotated=rotated, **settings)
+    return NamedKey(signing=signing, next_key=following, retired=tuple(retired), rotated=rotated, **settings)
 
 
 def _read_key_pair(jwk: dict[str, str] | None, algorithm: str) -> SigningKey:
