@@ -75,7 +75,7 @@ async def store_certificates(pki: Mounted, count: int, ttl: str, *, revoked: boo
             for serial in [generate_serial(pki.engine.now()) for _ in range(BATCH)]:
                 key = format_serial_key(serial)
                 if revoked:
-                    revocation = RevocationRecord(authority=ca_id, time=pki.engine.now(), ends=not_after)
+                    revocation = RevocationRecord(ca_id=ca_id, time=pki.engine.now(), not_after=not_after)
                     tx.put(REVOKED + key, records.encode(revocation))
                     put_pending_entry(tx, ca_id, not_after, key, encode_entry(serial, pki.engine.now()))
                     continue

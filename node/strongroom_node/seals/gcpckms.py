@@ -183,4 +183,4 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     return KMSSeal(KIND, CloudKMSKeyService(_build_key_name(stanza), _load_credentials(stanza), user_agent))
 
 
-SEAL: Final = SealType(KIND, "A key of Google's Cloud KMS opens the barrier.", create_seal)
+SEAL: Final = SealType(KIND, "Auto-unseal with a key in Google Cloud KMS.", create_seal)

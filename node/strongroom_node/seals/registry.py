@@ -36,8 +36,8 @@ class SealType:
 def find_seal(kind: str) -> SealType:
     """Return the declaration of a seal type. Raises SealConfigInvalid."""
     if (module := BUILTIN.get(kind)) is not None:
-        declared: SealType = import_module(module).SEAL
-        return declared
+        seal_type: SealType = import_module(module).SEAL
+        return seal_type
     installed = find_plugins(SEALS)
     if kind not in installed:
         reason = "is not supported by this version yet" if kind in UNSUPPORTED_TYPES else "is unknown"

@@ -14,7 +14,7 @@ KEY_ID: Final = "shamir"
 
 
 class ShamirSeal:
-    """The Shamir seal. It holds no key by default; `keyed` returns a temporary instance that can wrap and unwrap."""
+    """The Shamir seal. It holds no key by default; `with_key` returns a temporary instance that can wrap and unwrap."""
 
     kind = "shamir"
     stores_keys = False
@@ -62,4 +62,4 @@ def create_seal(_settings: Mapping[str, Any]) -> ShamirSeal:
     return ShamirSeal()
 
 
-SEAL: Final = SealType("shamir", "Operators bring the shares of the unseal key.", create_seal)
+SEAL: Final = SealType("shamir", "Operators unseal with key shares.", create_seal)

@@ -140,4 +140,4 @@ def _decode_key(raw: bytes) -> bytes | None:
     return key if len(key) == KEY_BYTES else None
 
 
-SEAL: Final = SealType("static", "A configured key opens the barrier by itself.", create_seal)
+SEAL: Final = SealType("static", "Auto-unseal with a configured key.", create_seal)

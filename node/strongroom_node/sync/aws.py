@@ -104,9 +104,9 @@ class SecretsManager:
         is_repeated = bool(receipt.get("token"))
         if not is_repeated:
             await receipt.save(token=random_uuid(), value=value)
-        sent = {"ClientRequestToken": receipt.get("token"), "SecretString": receipt.get("value")}
+        parameters = {"ClientRequestToken": receipt.get("token"), "SecretString": receipt.get("value")}
         try:
-            response = await self._call("CreateSecret", Name=name, Tags=self._tags, **sent)
+            response = await self._call("CreateSecret", Name=name, Tags=self._tags, **parameters)
         except aws.AWSErrorResponse as error:
             already_exists = error.code == "ResourceExistsException"
             if not is_repeated:
@@ -125,8 +125,8 @@ class SecretsManager:
         except aws.AWSErrorResponse as error:
             if not error.code.startswith("AccessDenied"):
                 raise
-            advice = "delete it there, or allow secretsmanager:DescribeSecret if this destination created it"
-            raise ForeignSecret(name, advice) from error
+            hint = "delete it there, or allow secretsmanager:DescribeSecret if this destination created it"
+            raise ForeignSecret(name, hint) from error
         if self._owner not in (description.get("Tags") or ()):
             raise ForeignSecret(name)
         return _read_arn(description)

@@ -20,8 +20,8 @@ OWNER_TAG: Final = "strongroom-owner"
 class ForeignSecret(BadRequest):
     """A remote secret with the name exists, and was not created by this destination. It stays untouched."""
 
-    def __init__(self, name: str, advice: str = "delete it there, or change secret_name_template") -> None:
-        super().__init__(f'the destination has a secret "{name}" that is not known to be ours: {advice}')
+    def __init__(self, name: str, hint: str = "delete it there, or change secret_name_template") -> None:
+        super().__init__(f'the destination has a secret "{name}" that is not known to be ours: {hint}')
 
 
 @dataclass(slots=True)

@@ -226,8 +226,8 @@ class SyncStore:
     def schedule_task(self, tx: Transaction, key: str) -> None:
         """Make a destination's task due now."""
         task_key = build_task_key(self._get_system_accessor(), TASK_KIND, key)
-        at = self._now()
+        due_at = self._now()
         if (stored := self._tasks.get(task_key)) is not None:
             # A running task's outcome replaces an equal record, so the time must differ even if the clock's does not.
-            at = min(at, math.nextafter(stored.at, 0))
-        self._tasks.put(tx, task_key, Task(at=at, system=key))
+            due_at = min(due_at, math.nextafter(stored.at, 0))
+        self._tasks.put(tx, task_key, Task(at=due_at, system=key))

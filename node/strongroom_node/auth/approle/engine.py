@@ -14,7 +14,7 @@ from strongroom_storage.transaction import Transaction
 ROLE_IDS: Final = "role-id/"
 """`role-id/<hash of the role ID>` holds the name of the role."""
 DELETED_ROLES: Final = "gone/"
-"""`gone/<folder>` marks the secret IDs of a deleted role for removal by the periodic sweep."""
+"""`gone/<prefix>` marks the secret IDs of a deleted role for removal by the periodic sweep."""
 
 ROLE_ID_CHARACTERS_MAX: Final = 256
 """Failed logins are counted by role ID, so this limit bounds the memory that unauthenticated clients can use."""
@@ -23,12 +23,12 @@ ROLE_ID_CHARACTERS_MAX: Final = 256
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An AppRole role. Durations are in seconds; 0 means no limit.
 
-    Its secret IDs are hashed with `hash_key` and stored under the prefix `folder`, so that a recreated role inherits
+    Its secret IDs are hashed with `hash_key` and stored under `secret_id_prefix`, so that a recreated role inherits
     none.
     """
 
     role_id: str
-    folder: str
+    secret_id_prefix: str = msgspec.field(name="folder")
     hash_key: bytes
     bind_secret_id: bool = True
     local_secret_ids: bool = False
@@ -64,7 +64,7 @@ def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after
     if before is not None:
         tx.delete(build_role_id_path(before.role_id))
         if after is None:
-            tx.put(DELETED_ROLES + before.folder, b"")
+            tx.put(DELETED_ROLES + before.secret_id_prefix, b"")
 
 
 ROLES: Final = Records("role/", Role, field="role_name", on_change=_update_role_id_index)

@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 INVALID: Final = "invalid role or secret ID"
-_NO_ROLE: Final = Role(role_id="", folder="none", hash_key=bytes(32))
+_NO_ROLE: Final = Role(role_id="", secret_id_prefix="none", hash_key=bytes(32))
 """Placeholder for an unknown role, so that the secret ID lookup still runs."""
 
 

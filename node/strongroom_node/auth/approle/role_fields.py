@@ -11,7 +11,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_NOTHING: Final[dict[str, Any]] = {
+_RESET_VALUES: Final[dict[str, Any]] = {
     "bind_secret_id": True,
     "secret_id_bound_cidrs": [],
     "token_bound_cidrs": [],
@@ -25,7 +25,7 @@ def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
     names = [name for name in (field, deprecated) if name]
     # Vault rejects an empty list of the secret IDs' CIDR blocks here, so null must not lift that restriction.
     ignores_null = field == "secret_id_bound_cidrs"
-    declared: dict[str, Field] = {name: replace(ROLE_FIELDS[name], ignores_null=ignores_null) for name in names}
+    fields: dict[str, Field] = {name: replace(ROLE_FIELDS[name], ignores_null=ignores_null) for name in names}
 
     async def read(engine: AppRoleEngine, request: Request) -> Response | None:
         role = ROLES.find(engine, request)
@@ -40,13 +40,13 @@ def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
 
     async def delete(engine: AppRoleEngine, request: Request) -> Response | None:
         if ROLES.exists(engine, request):
-            request.fields[field] = _NOTHING.get(field, 0)
+            request.fields[field] = _RESET_VALUES.get(field, 0)
             await update(engine, request)
         return None
 
     return Path(
         f"role/{{role_name}}/{last}",
-        fields={**NAME_FIELD, **declared},
+        fields={**NAME_FIELD, **fields},
         read=read,
         update=write,
         delete=delete,

@@ -71,7 +71,7 @@ def _create_or_update_role(before: Role | None, request: Request) -> Role:
     if before is None:
         before = Role(
             role_id=random_uuid(),
-            folder=generate_secret_id_prefix(),
+            secret_id_prefix=generate_secret_id_prefix(),
             hash_key=random_bytes(32),
             local_secret_ids=request.get("local_secret_ids", False),
         )

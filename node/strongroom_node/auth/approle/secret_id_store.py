@@ -1,7 +1,7 @@
 """Storage of secret IDs: looked up by keyed hash, listed by accessor, and expired through a time-ordered index.
 
-Within the mount, `secret-id/<folder>/<hash>` holds the record and `accessor/<folder>/<accessor>` holds the hash. Secret
-IDs that expire also have an empty entry at `due/<milliseconds, 16 hexadecimal digits>/<folder>/<hash>`.
+Within the mount, `secret-id/<prefix>/<hash>` holds the record and `accessor/<prefix>/<accessor>` holds the hash. Secret
+IDs that expire also have an empty entry at `due/<milliseconds, 16 hexadecimal digits>/<prefix>/<hash>`.
 """
 
 import hmac
@@ -48,8 +48,8 @@ def build_key(role: Role, secret_id: str) -> str:
     """
     text = secret_id.encode("utf-8", "surrogatepass")
     if role.uses_hmac:
-        return f"{role.folder}/{hmac.digest(role.hash_key, text, 'sha256').hex()}"
-    return f"{role.folder}/{blake2b(text, key=role.hash_key, digest_size=32).hexdigest()}"
+        return f"{role.secret_id_prefix}/{hmac.digest(role.hash_key, text, 'sha256').hex()}"
+    return f"{role.secret_id_prefix}/{blake2b(text, key=role.hash_key, digest_size=32).hexdigest()}"
 
 
 def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
@@ -72,8 +72,8 @@ def find_key_by_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> st
     """Return the storage key of the secret ID with this accessor, or None."""
     if not accessor or "/" in accessor:
         return None
-    digest = engine.view.get(f"{ACCESSORS}{role.folder}/{accessor}")
-    return None if digest is None else f"{role.folder}/{digest.decode()}"
+    digest = engine.view.get(f"{ACCESSORS}{role.secret_id_prefix}/{accessor}")
+    return None if digest is None else f"{role.secret_id_prefix}/{digest.decode()}"
 
 
 def put_secret_id(tx: Transaction, key: str, secret: SecretID) -> None:
@@ -112,15 +112,15 @@ async def consume_use(engine: AppRoleEngine, key: str) -> bool:
     return True
 
 
-def build_due_key(at: float, key: str) -> str:
+def build_due_key(expires_at: float, key: str) -> str:
     """Return the index key under `due/`. The time is rounded up, so that nothing is deleted before it expires."""
-    return f"{math.ceil(at * 1000):016x}/{key}"
+    return f"{math.ceil(expires_at * 1000):016x}/{key}"
 
 
 def parse_due_key(due_key: str) -> tuple[float, str]:
     """Split an index key under `due/` into the expiry time and the secret ID's key."""
-    at, _, key = due_key.partition("/")
-    return int(at, 16) / 1000, key
+    expiry_hex, _, key = due_key.partition("/")
+    return int(expiry_hex, 16) / 1000, key
 
 
 encode = msgspec.msgpack.Encoder().encode

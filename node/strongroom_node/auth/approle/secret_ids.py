@@ -95,17 +95,17 @@ def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> S
     )
 
 
-def _parse_cidr_subset(request: Request, field: str, of_role: tuple[str, ...]) -> tuple[str, ...]:
+def _parse_cidr_subset(request: Request, field: str, role_cidrs: tuple[str, ...]) -> tuple[str, ...]:
     blocks = parse_blocks(request.get(field, []))
     for block in blocks:
-        if not is_within(block, of_role):
+        if not is_within(block, role_cidrs):
             raise BadRequest(f"{field} contains {block}, which is not a subset of the role's CIDR blocks")
     return blocks
 
 
 async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | None:
     """List the accessors of a role's secret IDs."""
-    prefix = f"{ACCESSORS}{_require_role(engine, request, BadRequest).folder}/"
+    prefix = f"{ACCESSORS}{_require_role(engine, request, BadRequest).secret_id_prefix}/"
     return listing(engine.view.list_page(prefix, *request.page))
 
 

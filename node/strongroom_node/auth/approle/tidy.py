@@ -26,14 +26,14 @@ async def _sweep_page(engine: AppRoleEngine) -> bool:
     """Delete up to one page of obsolete secret IDs. Return False if there were none."""
     now = engine.system.now()
     due = [due_key for due_key in engine.view.walk(DUE, limit=PAGE_SIZE) if parse_due_key(due_key)[0] <= now]
-    gone = engine.view.list_page(DELETED_ROLES, limit=1)
-    if not due and not gone:
+    deleted_prefixes = engine.view.list_page(DELETED_ROLES, limit=1)
+    if not due and not deleted_prefixes:
         return False
     with engine.view.transaction() as tx:
         for due_key in due:
             delete_secret_id(tx, parse_due_key(due_key)[1])
             tx.delete(DUE + due_key)
-        for role_prefix in gone:
+        for role_prefix in deleted_prefixes:
             left = [tx.delete_tree(f"{kind}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)]
             if not any(left):
                 tx.delete(DELETED_ROLES + role_prefix)

@@ -87,7 +87,7 @@ class AWSAccountClient(AWS):
 
     async def assume_role(self, role: str, external_id: str) -> AWSKeys:
         """Assume a role and return its temporary credentials, which are valid for an hour."""
-        more = {"ExternalId": external_id} if external_id else {}
+        extra_parameters = {"ExternalId": external_id} if external_id else {}
         root = await self.call(
             "sts",
             self._client.sts_endpoint or STS,
@@ -95,7 +95,7 @@ class AWSAccountClient(AWS):
             "AssumeRole",
             RoleArn=role,
             RoleSessionName="strongroom",
-            **more,
+            **extra_parameters,
         )
         return parse_temporary_credentials(root)
 

@@ -79,15 +79,15 @@ def parse_signed_request(fields: dict[str, Any], client: ClientConfig) -> Signed
     target = _select_sts_endpoint(client, authorization["region"])
     host = _validate_signed_host(url, headers, target)
     allowed = _HEADERS.union(name.lower() for name in client.allowed_sts_header_values)
-    sent = {"authorization": headers["authorization"], "content-type": FORM}
+    forwarded_headers = {"authorization": headers["authorization"], "content-type": FORM}
     for name in names:
         if name not in allowed:
             raise BadRequest(f"invalid request header: {name[:64]}")
         if name != "content-length":  # computed from the body
-            sent[name] = host if name == "host" else headers.get(name, "")
-    if not sent["content-type"].startswith(FORM.partition(";")[0]):
+            forwarded_headers[name] = host if name == "host" else headers.get(name, "")
+    if not forwarded_headers["content-type"].startswith(FORM.partition(";")[0]):
         raise BadRequest("the request's Content-Type must be application/x-www-form-urlencoded")
-    return SignedSTSRequest(target, sent, body)
+    return SignedSTSRequest(target, forwarded_headers, body)
 
 
 def _decode_field(fields: dict[str, Any], name: str) -> bytes:
@@ -113,9 +113,9 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
         raise BadRequest(f"iam_request_headers has more than {HEADERS_MAX} headers")
     headers: dict[str, str] = {}
     for name, values in decoded_headers.items():
-        value, *others = [values] if isinstance(values, str) else values or [""]
+        value, *extra_values = [values] if isinstance(values, str) else values or [""]
         is_plain = value.isascii() and value.isprintable() and len(value) <= INPUT_CHARACTERS_MAX
-        if others or not is_plain or name.lower() in headers:
+        if extra_values or not is_plain or name.lower() in headers:
             raise BadRequest(f"iam_request_headers must have one plain value for each header: {name[:64]!r}")
         headers[name.lower()] = value
     return headers

@@ -51,8 +51,10 @@ def update_client_config(before: ClientConfig | None, request: Request) -> Clien
 
 def update_identity_config(before: IdentityConfig | None, request: Request) -> IdentityConfig:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
-    unset = {name: getattr(IdentityConfig(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
-    identity = apply_request_fields(before or IdentityConfig(), request, **unset)
+    reset_values = {
+        name: getattr(IdentityConfig(), name) for name in _METADATA if request.fields.get(name) == ["default"]
+    }
+    identity = apply_request_fields(before or IdentityConfig(), request, **reset_values)
     for name, choices in _ALIASES.items():
         if getattr(identity, name) not in choices:
             raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")

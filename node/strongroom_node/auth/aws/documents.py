@@ -81,8 +81,8 @@ class IdentityDocument(msgspec.Struct, frozen=True, rename="camel"):
 
     def __post_init__(self) -> None:
         """Validate the values. AWS signs only valid ones, but they are used in URLs and paths."""
-        fits = re.fullmatch(r"i-[0-9a-f]{8,32}", self.instance_id) and re.fullmatch(r"[a-z0-9-]{1,32}", self.region)
-        if not fits or re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", self.pending_time) is None:
+        is_valid = re.fullmatch(r"i-[0-9a-f]{8,32}", self.instance_id) and re.fullmatch(r"[a-z0-9-]{1,32}", self.region)
+        if not is_valid or re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", self.pending_time) is None:
             raise ValueError("not an identity document")
 
 

@@ -53,8 +53,8 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
         )
         put_entry(tx, INSTANCES, instance.id, entry)
     await tx.commit()
-    more = {"nonce": new_nonce} if nonce is None and not entry.once else {}
-    return Response(login=_build_login(engine, role, document, name, tag, more))
+    nonce_metadata = {"nonce": new_nonce} if nonce is None and not entry.disallow_reauthentication else {}
+    return Response(login=_build_login(engine, role, document, name, tag, nonce_metadata))
 
 
 def _compute_entry_ttl(engine: AWSAuthEngine, role: Role, max_ttl: float) -> float:
@@ -71,20 +71,29 @@ def admit_instance(
     stopped and started, and only if the role allows migration. This keeps another process that can read the document
     from logging in with it.
     """
-    once = role.disallow_reauthentication or tag.once or not nonce
+    is_single_login = role.disallow_reauthentication or tag.disallow_reauthentication or not nonce
     if before is None:
         return ListEntry(
-            created=0, expires=0, nonce="" if once else nonce, pending_time=document.pending_time, once=once
+            created=0,
+            expires=0,
+            nonce="" if is_single_login else nonce,
+            pending_time=document.pending_time,
+            disallow_reauthentication=is_single_login,
         )
-    if before.once or not nonce:
+    if before.disallow_reauthentication or not nonce:
         raise PermissionDenied("reauthentication is disabled")
     if document.pending_time < before.pending_time:
         raise PermissionDenied("instance meta-data is older than the one used for previous login")
     if not hmac.compare_digest(nonce.encode(), before.nonce.encode()):
-        may_change = role.allow_instance_migration and (not role.role_tag or tag.migrates)
+        may_change = role.allow_instance_migration and (not role.role_tag or tag.allow_instance_migration)
         if not may_change or document.pending_time == before.pending_time:
             raise PermissionDenied("client nonce mismatch")
-    return msgspec.structs.replace(before, nonce="" if once else nonce, pending_time=document.pending_time, once=once)
+    return msgspec.structs.replace(
+        before,
+        nonce="" if is_single_login else nonce,
+        pending_time=document.pending_time,
+        disallow_reauthentication=is_single_login,
+    )
 
 
 def _build_login(
@@ -126,8 +135,8 @@ def _build_login(
 
 def _cap_max_ttl(token: TokenParams, max_ttl: float) -> TokenParams:
     """Cap the token's max TTL at that of the role tag; 0 means no limit."""
-    shorter = min(token.max_ttl, max_ttl) if token.max_ttl and max_ttl else token.max_ttl or max_ttl
-    return msgspec.structs.replace(token, max_ttl=shorter)
+    capped_ttl = min(token.max_ttl, max_ttl) if token.max_ttl and max_ttl else token.max_ttl or max_ttl
+    return msgspec.structs.replace(token, max_ttl=capped_ttl)
 
 
 async def renew(engine: AWSAuthEngine, request: Request, role: Role, available_metadata: dict[str, Any]) -> Response:

@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 async def check_instance(aws: AWSAccountClient, role: Role, instance: EC2Instance, account: str, region: str) -> None:
     """Raise PermissionDenied unless the instance meets every constraint of the role. An empty value meets none."""
-    plain = {
+    actual_values = {
         "bound_account_id": account,
         "bound_ami_id": instance.image,
         "bound_ec2_instance_id": instance.id,
@@ -16,7 +16,7 @@ async def check_instance(aws: AWSAccountClient, role: Role, instance: EC2Instanc
         "bound_subnet_id": instance.subnet,
         "bound_vpc_id": instance.vpc,
     }
-    for name, value in plain.items():
+    for name, value in actual_values.items():
         if role.bounds.get(name) and value not in role.bounds[name]:
             raise _build_constraint_error(name)
     profiles, roles = role.bounds.get("bound_iam_instance_profile_arn"), role.bounds.get("bound_iam_role_arn")

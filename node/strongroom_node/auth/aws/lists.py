@@ -35,7 +35,7 @@ _OLD_NAMES: Final = {INSTANCES: "identity-whitelist", TAGS: "roletag-blacklist"}
 class ListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An instance that has logged in, or a denied role tag, which has only times. Times are Unix seconds.
 
-    `once` means that the instance may not log in again, in which case it has no nonce.
+    `disallow_reauthentication` means that the instance may not log in again, in which case it has no nonce.
     """
 
     created: float
@@ -44,7 +44,7 @@ class ListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     role: str = ""
     nonce: str = ""
     pending_time: str = ""
-    once: bool = False
+    disallow_reauthentication: bool = msgspec.field(name="once", default=False)
 
     def __repr__(self) -> str:
         """Omit the nonce, which is a credential."""
@@ -121,8 +121,8 @@ def _build_entry_key(kind: str, name: str) -> str:
     return f"{kind}/{encode_base64url(name.encode())}"  # tags contain slashes
 
 
-def _build_expiry_key(kind: str, at: float, name: str) -> str:
-    return f"due/{kind}/{micros(at):016x}/{encode_base64url(name.encode())}"
+def _build_expiry_key(kind: str, expires_at: float, name: str) -> str:
+    return f"due/{kind}/{micros(expires_at):016x}/{encode_base64url(name.encode())}"
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -148,7 +148,7 @@ async def _read_entry(kind: str, engine: AWSAuthEngine, request: Request) -> Res
             "pending_time": entry.pending_time,
             "last_updated_time": format_micros(micros(entry.updated)),
         }
-        return Response(data={**data, "disallow_reauthentication": entry.once})
+        return Response(data={**data, "disallow_reauthentication": entry.disallow_reauthentication})
     return Response(data=data)
 
 
@@ -187,7 +187,7 @@ async def _tidy_now(kind: str, engine: AWSAuthEngine, request: Request) -> Respo
 def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
-    initial = TidyConfig() if kind == INSTANCES else TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS)
+    default_config = TidyConfig() if kind == INSTANCES else TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS)
     description, paths = "instances that logged in" if kind == INSTANCES else "denied role tags", []
     for name in (kind, _OLD_NAMES[kind]):
         paths += [
@@ -207,11 +207,11 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
             *TIDY[kind].paths(
                 f"config/tidy/{name}",
                 fields={
-                    "safety_buffer": replace(buffer, default=initial.safety_buffer),
+                    "safety_buffer": replace(buffer, default=default_config.safety_buffer),
                     "disable_periodic_tidy": Bool("Disable the periodic deletion of expired entries."),
                 },
                 describe=_describe_tidy,
-                decide=lambda before, request: apply_request_fields(before or initial, request),
+                decide=lambda before, request: apply_request_fields(before or default_config, request),
                 delete=TIDY[kind].delete,
                 help="Configure the periodic deletion of expired entries.",
             ),

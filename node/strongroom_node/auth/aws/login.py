@@ -48,9 +48,9 @@ async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
         raise BadRequest(f"auth method iam not allowed for role {name[:64]}")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    inferred = await _check_principal(engine, role, principal, arn, user_id)
+    inferred_instance_id = await _check_principal(engine, role, principal, arn, user_id)
     require_unchanged(role, engine.get_role(name))
-    known = {
+    attributes = {
         "role_id": role.role_id,
         "account_id": principal.account,
         "auth_type": IAM,
@@ -58,15 +58,15 @@ async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
         "client_arn": arn,
         "client_user_id": user_id,
         "inferred_aws_region": role.inferred_aws_region,
-        "inferred_entity_id": inferred,
+        "inferred_entity_id": inferred_instance_id,
         "inferred_entity_type": role.inferred_entity_type,
     }
     identity = engine.get_identity_config()
     alias = {"unique_id": "client_user_id", "full_arn": "client_arn"}.get(identity.iam_alias, identity.iam_alias)
-    metadata = {what: known[what] for what in identity.iam_metadata}
+    metadata = {field: attributes[field] for field in identity.iam_metadata}
     return Response(
         login=Login(
-            alias=known[alias],
+            alias=attributes[alias],
             alias_metadata=metadata,
             display_name=principal.name,
             metadata=metadata,
@@ -137,16 +137,16 @@ async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn:
 
 async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:
     """Renew a token if the caller still satisfies the role. Raise BadRequest if the role no longer exists."""
-    known = request.secret_data
-    role = engine.get_role(known.get("role", ""))
-    is_ec2 = "instance_id" in known
+    login_data = request.secret_data
+    role = engine.get_role(login_data.get("role", ""))
+    is_ec2 = "instance_id" in login_data
     # A role that was recreated with the other auth type has no bindings for this caller.
     if role is None or request.auth is None or is_ec2 == (role.auth_type == IAM):
         raise BadRequest("failed to renew entry: the role no longer exists")
     if is_ec2:
-        return await ec2.renew(engine, request, role, known)
-    full_arn = "" if known.get("lacks_path") else known["arn"]  # Vault's tokens have only the canonical ARN
-    await _check_principal(engine, role, parse_arn(known["arn"]), full_arn, known["user_id"])
+        return await ec2.renew(engine, request, role, login_data)
+    full_arn = "" if login_data.get("lacks_path") else login_data["arn"]  # Vault's tokens have only the canonical ARN
+    await _check_principal(engine, role, parse_arn(login_data["arn"]), full_arn, login_data["user_id"])
     return Response(login=Renewal(token=role.token))
 
 

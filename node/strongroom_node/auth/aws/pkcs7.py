@@ -48,10 +48,10 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
 
     Raises ValueError for malformed data and for any other signature.
     """
-    outer = _parse_value(data, 0, 0)[0]
-    if not outer.children or outer.children[0].value != _SIGNED_DATA:
+    content_info = _parse_value(data, 0, 0)[0]
+    if not content_info.children or content_info.children[0].value != _SIGNED_DATA:
         raise ValueError("not signed data")
-    signed = outer.get_child(1, _CONTEXT_0).get_child(0)
+    signed = content_info.get_child(1, _CONTEXT_0).get_child(0)
     content = signed.get_child(2).get_child(1, _CONTEXT_0).read_octets()
     signers = signed.children[-1]
     if signers.tag != _SET or len(signers.children) != 1:
@@ -60,11 +60,11 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
     algorithm = _HASHES.get(signer.get_child(2).children[0].value if signer.get_child(2).children else b"")
     if algorithm is None:
         raise ValueError("unknown hash")
-    covered, signature = content, signer.children[-1]
+    signed_bytes, signature = content, signer.children[-1]
     if signer.children[3].tag == _CONTEXT_0:
-        covered = _verify_attributes(signer.children[3], content, algorithm)
+        signed_bytes = _verify_attributes(signer.children[3], content, algorithm)
     if signature.tag != _OCTETS or not any(
-        is_signed_by(certificate, signature.value, covered, algorithm) for certificate in certificates
+        is_signed_by(certificate, signature.value, signed_bytes, algorithm) for certificate in certificates
     ):
         raise ValueError("failed to verify the signature")
     return content
@@ -103,22 +103,22 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
     """Parse the value at `start`. Return it and the offset of the next value. Each byte is read once."""
     if depth > DEPTH_MAX or start + 2 > len(data):
         raise ValueError("the data is truncated or nested too deeply")
-    tag, length, at = data[start], data[start + 1], start + 2
+    tag, length, offset = data[start], data[start + 1], start + 2
     end = None
     if length != 0x80:  # 0x80 is the indefinite length form
         if length > 0x80:
             size = length & 0x7F
-            length, at = int.from_bytes(data[at : at + size]), at + size
-        end = at + length
+            length, offset = int.from_bytes(data[offset : offset + size]), offset + size
+        end = offset + length
         if end > len(data):
             raise ValueError("cut off")
         if not tag & 0x20:
-            return _ASN1Node(tag, data[at:end], (), data[start:end]), end
+            return _ASN1Node(tag, data[offset:end], (), data[start:end]), end
     children: list[_ASN1Node] = []
-    while at != end and (end is not None or data[at : at + 2] != b"\0\0"):
-        child, at = _parse_value(data, at, depth + 1)
+    while offset != end and (end is not None or data[offset : offset + 2] != b"\0\0"):
+        child, offset = _parse_value(data, offset, depth + 1)
         children.append(child)
-        if end is not None and at > end:
+        if end is not None and offset > end:
             raise ValueError("a value extends beyond its container")
-    after = at + 2 if end is None else at
+    after = offset + 2 if end is None else offset
     return _ASN1Node(tag, b"", tuple(children), data[start:after]), after

@@ -109,32 +109,35 @@ def _update_role(before: Role | None, request: Request) -> Role:
 
 def validate_role(role: Role) -> None:
     """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
-    infers, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
+    infers_entity, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
     configured_bounds = [name for name, values in role.bounds.items() if values]
-    migrates, once = role.allow_instance_migration, role.disallow_reauthentication
-    for is_wrong, message in (
+    allows_migration, is_single_login = role.allow_instance_migration, role.disallow_reauthentication
+    for is_invalid, message in (
         (
-            infers and (is_ec2 or role.inferred_entity_type != INSTANCE),
+            infers_entity and (is_ec2 or role.inferred_entity_type != INSTANCE),
             "inferred_entity_type must be ec2_instance, and requires the iam auth_type",
         ),
         (
-            infers != bool(_REGION.fullmatch(role.inferred_aws_region)),
+            infers_entity != bool(_REGION.fullmatch(role.inferred_aws_region)),
             "inferred_aws_region requires inferred_entity_type",
         ),
         (
-            configured_bounds and not (is_ec2 or infers),
+            configured_bounds and not (is_ec2 or infers_entity),
             f"specified {configured_bounds[:1]} but not allowing ec2 auth_type or inferring {INSTANCE}",
         ),
         (role.principals and is_ec2, "specified bound_iam_principal_arn but not allowing iam auth_type"),
         (not configured_bounds and not role.principals, "at least one bound parameter should be specified on the role"),
         (len(role.principals) > PRINCIPALS_MAX, f"more than {PRINCIPALS_MAX} bound_iam_principal_arn"),
         (
-            not is_ec2 and (migrates or once or role.role_tag),
+            not is_ec2 and (allows_migration or is_single_login or role.role_tag),
             "reauthentication, migration and role_tag are for ec2 only",
         ),
-        (migrates and once, "cannot specify both disallow_reauthentication=true and allow_instance_migration=true"),
+        (
+            allows_migration and is_single_login,
+            "cannot specify both disallow_reauthentication=true and allow_instance_migration=true",
+        ),
     ):
-        if is_wrong:
+        if is_invalid:
             raise BadRequest(message)
     for arn in role.principals:
         try:

@@ -28,13 +28,15 @@ class RoleTag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     policies: tuple[str, ...] | None = None
     max_ttl: float = 0.0
     instance_id: str = ""
-    once: bool = False
-    migrates: bool = False
+    disallow_reauthentication: bool = msgspec.field(name="once", default=False)
+    allow_instance_migration: bool = msgspec.field(name="migrates", default=False)
 
     def serialize(self, key: bytes, nonce: str) -> str:
         """Serialize and sign the tag in Vault's format."""
-        once, migrates = (str(flag).lower() for flag in (self.once, self.migrates))
-        parts = [f"v1:{nonce}:r={self.role}:d={once}:m={migrates}"]
+        reauthentication_flag, migration_flag = (
+            str(flag).lower() for flag in (self.disallow_reauthentication, self.allow_instance_migration)
+        )
+        parts = [f"v1:{nonce}:r={self.role}:d={reauthentication_flag}:m={migration_flag}"]
         if self.policies is not None:
             parts.append("p=" + ",".join(self.policies))
         if self.instance_id:
@@ -61,8 +63,8 @@ def parse_tag(value: str, key: bytes) -> RoleTag:
         policies=None if policies is None else sanitize_policies(policies.split(",")),
         max_ttl=float(parts.get("t", 0)),
         instance_id=parts.get("i", ""),
-        once=parts["d"] == "true",
-        migrates=parts["m"] == "true",
+        disallow_reauthentication=parts["d"] == "true",
+        allow_instance_migration=parts["m"] == "true",
     )
 
 
@@ -92,10 +94,10 @@ async def create_tag(engine: AWSAuthEngine, request: Request) -> Response | None
         policies=sanitize_policies(request.fields["policies"]) if request.has("policies") else None,
         max_ttl=request.get("max_ttl", 0.0),
         instance_id=request.get("instance_id", "").lower(),
-        once=request.get("disallow_reauthentication", False),
-        migrates=request.get("allow_instance_migration", False),
+        disallow_reauthentication=request.get("disallow_reauthentication", False),
+        allow_instance_migration=request.get("allow_instance_migration", False),
     )
-    if tag.once and tag.migrates:
+    if tag.disallow_reauthentication and tag.allow_instance_migration:
         raise BadRequest("cannot set both disallow_reauthentication and allow_instance_migration")
     if any(sign in text for text in (tag.instance_id, *(tag.policies or ())) for sign in ":=,"):
         raise BadRequest("a role tag cannot contain names with colons, commas or equals signs")

@@ -58,7 +58,7 @@ class NamedResource(NamedTuple):
 
     def contains(self, resource: ResourceID) -> bool:
         """Return whether a resource is in the named subscription and resource group."""
-        return is_same(resource.subscription_id, self.subscription_id) and is_same(
+        return is_same_name(resource.subscription_id, self.subscription_id) and is_same_name(
             resource.group, self.resource_group_name
         )
 
@@ -72,14 +72,14 @@ def parse_resource_id(text: str) -> ResourceID | None:
     return ResourceID(match[1], match[2], "/".join((namespace, *segments[::2])), "/".join(segments[1::2]))
 
 
-def is_same(one: str, other: str) -> bool:
+def is_same_name(first: str, second: str) -> bool:
     """Return whether two names differ only in case. Characters such as the Kelvin sign do not equal ASCII letters."""
-    return one.lower() == other.lower() and one.upper() == other.upper()
+    return first.lower() == second.lower() and first.upper() == second.upper()
 
 
 def is_allowed(value: str, bound: Sequence[str]) -> bool:
     """Return whether a binding is empty or has the value."""
-    return not bound or any(is_same(value, each) for each in bound)
+    return not bound or any(is_same_name(value, bound_value) for bound_value in bound)
 
 
 def check_identity(role: Role, claims: IdentityClaims) -> None:
@@ -93,26 +93,32 @@ def check_identity(role: Role, claims: IdentityClaims) -> None:
         raise BadRequest(f"groups not authorized: none of the token's {len(claims.groups)} groups is bound to the role")
 
 
-def select_confirmed_fields(named: NamedResource, claims: IdentityClaims) -> NamedResource:
+def select_confirmed_fields(named_resource: NamedResource, claims: IdentityClaims) -> NamedResource:
     """Return the named fields that one of the token's resource IDs confirms. The others are empty."""
-    confirmed = NamedResource()
+    confirmed_fields = NamedResource()
     for text in (claims.xms_az_rid, claims.xms_mirid):
         resource = parse_resource_id(text)
-        if resource is not None and named.contains(resource):
-            is_vm = is_same(resource.kind, VIRTUAL_MACHINES)
-            confirmed = NamedResource(
-                named.subscription_id,
-                named.resource_group_name,
-                named.vm_name if is_vm and is_same(resource.name, named.vm_name) else confirmed.vm_name,
-                named.vmss_name if _is_in_scale_set(resource, named.vmss_name) else confirmed.vmss_name,
-                named.resource_id if is_same(text, named.resource_id) else confirmed.resource_id,
+        if resource is not None and named_resource.contains(resource):
+            is_vm = is_same_name(resource.kind, VIRTUAL_MACHINES)
+            confirmed_fields = NamedResource(
+                named_resource.subscription_id,
+                named_resource.resource_group_name,
+                named_resource.vm_name
+                if is_vm and is_same_name(resource.name, named_resource.vm_name)
+                else confirmed_fields.vm_name,
+                named_resource.vmss_name
+                if _is_in_scale_set(resource, named_resource.vmss_name)
+                else confirmed_fields.vmss_name,
+                named_resource.resource_id
+                if is_same_name(text, named_resource.resource_id)
+                else confirmed_fields.resource_id,
             )
-    return confirmed
+    return confirmed_fields
 
 
 def _is_in_scale_set(resource: ResourceID, name: str) -> bool:
     """Return whether a resource is a uniform scale set, or a machine of a flexible one, named `NAME_INSTANCE`."""
-    if is_same(resource.kind, VIRTUAL_MACHINES):
-        return is_same(resource.name.rpartition("_")[0], name)
-    is_uniform = any(is_same(resource.kind, kind) for kind in (SCALE_SETS, f"{SCALE_SETS}/virtualMachines"))
-    return is_uniform and is_same(resource.name.partition("/")[0], name)
+    if is_same_name(resource.kind, VIRTUAL_MACHINES):
+        return is_same_name(resource.name.rpartition("_")[0], name)
+    is_uniform = any(is_same_name(resource.kind, kind) for kind in (SCALE_SETS, f"{SCALE_SETS}/virtualMachines"))
+    return is_uniform and is_same_name(resource.name.partition("/")[0], name)

@@ -26,15 +26,15 @@ async def login(engine: AzureAuthEngine, request: Request) -> Response | None:
         raise BadRequest(f'invalid role name "{name[:64]}"')
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    named = NamedResource(*(request.get(field, "") for field in NamedResource._fields))
-    named.validate()
+    named_resource = NamedResource(*(request.get(field, "") for field in NamedResource._fields))
+    named_resource.validate()
     config = CONFIG.get(engine.view)
     claims = await engine.get_verifier(config).verify(token, engine.require_setting(config, "resource"))
     check_identity(role, claims)
     if role.binds_resource:
-        verified = await verify_resource(engine, role, claims, named)
+        verified = await verify_resource(engine, role, claims, named_resource)
     else:
-        verified = select_confirmed_fields(named, claims)
+        verified = select_confirmed_fields(named_resource, claims)
     require_unchanged((role, config), (engine.get_role(name), CONFIG.get(engine.view)))
     return Response(login=_build_login(name, role, claims, verified))
 

@@ -9,7 +9,7 @@ from strongroom_node.auth.azure.bindings import (
     VIRTUAL_MACHINES,
     NamedResource,
     is_allowed,
-    is_same,
+    is_same_name,
     parse_resource_id,
     select_confirmed_fields,
 )
@@ -55,21 +55,21 @@ class _ResourceType(msgspec.Struct, rename="camel"):
 
 
 async def verify_resource(
-    engine: AzureAuthEngine, role: Role, claims: IdentityClaims, named: NamedResource
+    engine: AzureAuthEngine, role: Role, claims: IdentityClaims, named_resource: NamedResource
 ) -> NamedResource:
     """Check the role's resource bindings, and return the fields that are verified. Raises BadRequest."""
-    confirmed = _check_named_fields(role, claims, named)
+    confirmed_fields = _check_named_fields(role, claims, named_resource)
     client = engine.get_client()
-    is_group_allowed = is_allowed(named.resource_group_name, role.bound_resource_groups)
+    is_group_allowed = is_allowed(named_resource.resource_group_name, role.bound_resource_groups)
     # Azure's errors would show a caller which resources exist in the other resource groups.
-    resource = await _fetch_named_resource(engine, client, named) if is_group_allowed else None
+    resource = await _fetch_named_resource(engine, client, named_resource) if is_group_allowed else None
     if resource is not None and await _has_principal(client, resource, claims.oid):
         _check_location(role, resource.location)
-        return confirmed if named.vm_name or named.vmss_name else named
+        return confirmed_fields if named_resource.vm_name or named_resource.vmss_name else named_resource
     # A pod's workload identity is attached to no resource. Only its own resource group and location are known.
     if claims.appid and not role.bound_scale_sets:
-        for group in role.bound_resource_groups or (named.resource_group_name,):
-            identity_group = NamedResource(named.subscription_id, group)
+        for group in role.bound_resource_groups or (named_resource.resource_group_name,):
+            identity_group = NamedResource(named_resource.subscription_id, group)
             if identity := await _find_user_identity(client, identity_group, claims.appid):
                 _check_location(role, identity.location)
                 return identity_group
@@ -78,51 +78,57 @@ async def verify_resource(
     raise BadRequest("neither token object id nor token app id match expected identities")
 
 
-def _check_named_fields(role: Role, claims: IdentityClaims, named: NamedResource) -> NamedResource:
+def _check_named_fields(role: Role, claims: IdentityClaims, named_resource: NamedResource) -> NamedResource:
     """Run the checks that need no call, and return the fields that the token confirms."""
-    if not named.subscription_id or not named.resource_group_name:
+    if not named_resource.subscription_id or not named_resource.resource_group_name:
         raise BadRequest("subscription_id and resource_group_name are required")
-    if not is_allowed(named.subscription_id, role.bound_subscription_ids):
+    if not is_allowed(named_resource.subscription_id, role.bound_subscription_ids):
         raise BadRequest("subscription not authorized")
-    if role.bound_scale_sets and not named.vmss_name:
+    if role.bound_scale_sets and not named_resource.vmss_name:
         raise BadRequest("scale set requires the vmss_name field to be set")
-    if not is_allowed(named.vmss_name, role.bound_scale_sets):
+    if not is_allowed(named_resource.vmss_name, role.bound_scale_sets):
         raise BadRequest("scale set not authorized")
-    confirmed = select_confirmed_fields(named, claims)
-    field = "vmss_name" if named.vmss_name else "vm_name"
-    if getattr(named, field):
+    confirmed_fields = select_confirmed_fields(named_resource, claims)
+    field = "vmss_name" if named_resource.vmss_name else "vm_name"
+    if getattr(named_resource, field):
         if not claims.xms_mirid and not claims.xms_az_rid:
             raise BadRequest("xms_az_rid and xms_mirid claims are missing from token")
-        if not getattr(confirmed, field):
+        if not getattr(confirmed_fields, field):
             raise BadRequest(f"the token's xms_az_rid and xms_mirid claims do not match {field} and its resource group")
-        if not is_allowed(named.resource_group_name, role.bound_resource_groups):
+        if not is_allowed(named_resource.resource_group_name, role.bound_resource_groups):
             raise BadRequest("resource group not authorized")
-    return confirmed
+    return confirmed_fields
 
 
 def _check_location(role: Role, location: str | None) -> None:
     """Compare regions without spaces: some providers report "West Europe" for `westeurope`."""
-    if not is_allowed((location or "").replace(" ", ""), [each.replace(" ", "") for each in role.bound_locations]):
+    if not is_allowed((location or "").replace(" ", ""), [region.replace(" ", "") for region in role.bound_locations]):
         raise BadRequest("location not authorized")
 
 
-async def _fetch_named_resource(engine: AzureAuthEngine, client: AzureClient, named: NamedResource) -> _Resource | None:
+async def _fetch_named_resource(
+    engine: AzureAuthEngine, client: AzureClient, named_resource: NamedResource
+) -> _Resource | None:
     """Return the scale set, or else the virtual machine, or else the resource that a login names, if any."""
-    if named.vmss_name:
-        return await _fetch(client, named.build_id(SCALE_SETS, named.vmss_name), COMPUTE_API_VERSION, _Resource)
-    if named.vm_name:
-        return await _fetch(client, named.build_id(VIRTUAL_MACHINES, named.vm_name), COMPUTE_API_VERSION, _Resource)
-    if not named.resource_id:
+    if named_resource.vmss_name:
+        return await _fetch(
+            client, named_resource.build_id(SCALE_SETS, named_resource.vmss_name), COMPUTE_API_VERSION, _Resource
+        )
+    if named_resource.vm_name:
+        return await _fetch(
+            client, named_resource.build_id(VIRTUAL_MACHINES, named_resource.vm_name), COMPUTE_API_VERSION, _Resource
+        )
+    if not named_resource.resource_id:
         return None
-    resource = parse_resource_id(named.resource_id)
+    resource = parse_resource_id(named_resource.resource_id)
     if resource is None:
         raise BadRequest("resource_id must be /subscriptions/ID/resourceGroups/GROUP/providers/NAMESPACE/TYPE/NAME")
-    if not named.contains(resource):
+    if not named_resource.contains(resource):
         raise BadRequest("provided resource_id does not match subscription_id and resource_group_name")
     if resource.kind.lower() not in engine.api_versions:
         engine.api_versions |= await _fetch_api_versions(client, resource.subscription_id, resource.kind)
     api_version = engine.api_versions.get(resource.kind.lower(), DEFAULT_API_VERSION)
-    return await _fetch(client, named.resource_id, api_version, _Resource)
+    return await _fetch(client, named_resource.resource_id, api_version, _Resource)
 
 
 async def _fetch_api_versions(client: AzureClient, subscription_id: str, kind: str) -> dict[str, str]:
@@ -134,24 +140,27 @@ async def _fetch_api_versions(client: AzureClient, subscription_id: str, kind: s
     except CloudError as error:
         raise BadRequest(f"unable to get the provider of the resource: {error}") from None
     return {
-        f"{namespace}/{each.resource_type}".lower(): max(
-            each.api_versions, key=lambda name: ("preview" not in name, name)
+        f"{namespace}/{resource_type.resource_type}".lower(): max(
+            resource_type.api_versions, key=lambda name: ("preview" not in name, name)
         )
-        for each in _convert(provider.get("resourceTypes") or [], list[_ResourceType])
-        if each.api_versions
+        for resource_type in _convert(provider.get("resourceTypes") or [], list[_ResourceType])
+        if resource_type.api_versions
     }
 
 
 async def _has_principal(client: AzureClient, resource: _Resource, principal_id: str) -> bool:
     """Return whether a principal is the resource's system-assigned identity or one of its user-assigned identities."""
     identities = resource.identity or _Identities()
-    assigned = identities.user_assigned_identities or {}
-    if any(each and is_same(each.principal_id or "", principal_id) for each in (identities, *assigned.values())):
+    user_identities = identities.user_assigned_identities or {}
+    if any(
+        candidate and is_same_name(candidate.principal_id or "", principal_id)
+        for candidate in (identities, *user_identities.values())
+    ):
         return True
-    for identity_id, each in assigned.items():
-        if not (each and each.principal_id):  # a flexible scale set lists only the IDs of its identities
+    for identity_id, candidate in user_identities.items():
+        if not (candidate and candidate.principal_id):  # a flexible scale set lists only the IDs of its identities
             identity = await _fetch(client, identity_id, IDENTITY_API_VERSION, _UserIdentity)
-            if is_same(identity.properties.principal_id or "", principal_id):
+            if is_same_name(identity.properties.principal_id or "", principal_id):
                 return True
     return False
 
@@ -164,7 +173,9 @@ async def _find_user_identity(client: AzureClient, group: NamedResource, client_
     except CloudError:
         return None
     identities = _convert(items, list[_UserIdentity])
-    return next((each for each in identities if is_same(each.properties.client_id or "", client_id)), None)
+    return next(
+        (identity for identity in identities if is_same_name(identity.properties.client_id or "", client_id)), None
+    )
 
 
 async def _fetch(client: AzureClient, resource_id: str, api_version: str, kind: type[T]) -> T:

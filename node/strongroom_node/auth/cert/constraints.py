@@ -25,10 +25,10 @@ def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
         (role.allowed_organizational_units, names.units),
         (role.allowed_organizations, names.organizations),
     )
-    are_right = all(
+    do_names_match = all(
         not patterns or any(matches_any(text, patterns) for text in texts) for patterns, texts in constraints
     )
-    return are_right and _has_extensions(role, leaf)
+    return do_names_match and _has_extensions(role, leaf)
 
 
 class CertificateNames:
@@ -43,21 +43,24 @@ class CertificateNames:
         self.emails: list[str] = []
         self.uris: list[str] = []
         try:
-            others = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            sans = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         except x509.ExtensionNotFound:
             return
-        self.dns = others.get_values_for_type(x509.DNSName)
-        self.emails = others.get_values_for_type(x509.RFC822Name)
-        self.uris = others.get_values_for_type(x509.UniformResourceIdentifier)
+        self.dns = sans.get_values_for_type(x509.DNSName)
+        self.emails = sans.get_values_for_type(x509.RFC822Name)
+        self.uris = sans.get_values_for_type(x509.UniformResourceIdentifier)
 
 
 def decode_extensions(leaf: x509.Certificate) -> dict[str, str]:
     """Return the extension values by OID. A value that is not an ASN.1 string is returned as an empty string."""
-    return {each.oid.dotted_string: _decode_asn1_string(each.value.public_bytes()) for each in leaf.extensions}
+    return {
+        extension.oid.dotted_string: _decode_asn1_string(extension.value.public_bytes())
+        for extension in leaf.extensions
+    }
 
 
 def _read_subject_attributes(leaf: x509.Certificate, kind: x509.ObjectIdentifier) -> list[str]:
-    return [str(each.value) for each in leaf.subject.get_attributes_for_oid(kind)]
+    return [str(attribute.value) for attribute in leaf.subject.get_attributes_for_oid(kind)]
 
 
 def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
@@ -65,7 +68,7 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
     if not role.required_extensions:
         return True
     texts = decode_extensions(leaf)
-    raw = {each.oid.dotted_string: each.value.public_bytes().hex() for each in leaf.extensions}
+    raw = {extension.oid.dotted_string: extension.value.public_bytes().hex() for extension in leaf.extensions}
     for requirement in role.required_extensions:
         number, _, pattern = requirement.removeprefix("hex:").partition(":")
         actual_value, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (texts, pattern)

@@ -17,7 +17,7 @@ class LoadedRole:
     """A role with its parsed certificates."""
 
     role: Role
-    authorities: TrustAnchors
+    trust_anchors: TrustAnchors
     responders: tuple[x509.Certificate, ...]
 
 
@@ -26,8 +26,8 @@ class CertEngine(Engine):
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)
-        self.answers = OCSPCache()
-        self.lists_due: dict[str, float] = {}
+        self.ocsp_cache = OCSPCache()
+        self.crl_refresh_times: dict[str, float] = {}
         """The next refresh time of each CRL, by name."""
 
     def get_config(self) -> Config:

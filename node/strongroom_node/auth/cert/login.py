@@ -32,7 +32,7 @@ class RoleMatch(NamedTuple):
     """A role that matches a certificate, and the chain from that certificate to the role's CA."""
 
     name: str
-    loaded: LoadedRole
+    loaded_role: LoadedRole
     chain: Chain
 
 
@@ -40,7 +40,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
     """Log in with the requested role, or with the first role that matches the client certificate."""
     chain = _parse_client_chain(request)
     match = await _find_matching_role(engine, chain, str(request.get("name", "")).lower())
-    role = match.loaded.role
+    role = match.loaded_role.role
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
     leaf = chain[0]
@@ -62,8 +62,8 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
     """Renew a token if the client presents the same key and the role still accepts it. Otherwise raise BadRequest."""
     token = request.auth
     name = "" if token is None else token.meta.get("cert_name", "")
-    loaded = engine.get_role(name) if name else None
-    if token is None or loaded is None:
+    loaded_role = engine.get_role(name) if name else None
+    if token is None or loaded_role is None:
         raise BadRequest("failed to renew entry: the role no longer exists")
     if not engine.get_config().disable_binding:
         chain = _parse_client_chain(request)
@@ -72,7 +72,7 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
             raise BadRequest(
                 "failed to renew entry: client identity during renewal not matching client identity used during login"
             )
-    params = loaded.role.token
+    params = loaded_role.role.token
     require_same_policies(token, params)
     return Response(login=Renewal(token=params))
 
@@ -97,8 +97,8 @@ def _parse_client_chain(request: Request) -> Chain:
     if not request.client_certificate:
         raise BadRequest("no client certificate found")
     try:
-        sent = (request.client_certificate, *request.client_chain)
-        return tuple(ensure_parsed(x509.load_der_x509_certificate(each)) for each in sent)
+        encoded_chain = (request.client_certificate, *request.client_chain)
+        return tuple(ensure_parsed(x509.load_der_x509_certificate(der)) for der in encoded_chain)
     except UNREADABLE:
         raise BadRequest("the client certificate cannot be parsed") from None
 
@@ -109,12 +109,14 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
     roles = await engine.load_roles() if not name else {name: requested_role} if requested_role is not None else {}
     now = engine.system.now()
     for match in await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC)):
-        role = match.loaded.role
+        role = match.loaded_role.role
         if role.ocsp_enabled and len(match.chain) > 1:
             query = ocsp.OCSPQuery(
-                match.chain[0], match.chain[1], match.loaded.responders, role.ocsp_this_update_max_age
+                match.chain[0], match.chain[1], match.loaded_role.responders, role.ocsp_this_update_max_age
             )
-            if not await ocsp.passes_ocsp_check(role, query, engine.answers, now, engine.get_config().ocsp_cache_size):
+            if not await ocsp.passes_ocsp_check(
+                role, query, engine.ocsp_cache, now, engine.get_config().ocsp_cache_size
+            ):
                 continue
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
         is_same = current_role is not None and current_role.role == role
@@ -128,12 +130,12 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
 
     Each distinct CA bundle is verified once, however many roles share it. Each takes up to a few milliseconds.
     """
-    leaf, *sent = chain
+    leaf, *intermediates = chain
     chains: dict[str, Chain] = {}
     reasons = [""]
-    for text, loaded in {each.role.certificate: each for each in roles.values()}.items():
+    for text, loaded_role in {candidate.role.certificate: candidate for candidate in roles.values()}.items():
         try:
-            chains[text] = loaded.authorities.verify_chain(leaf, tuple(sent), now)
+            chains[text] = loaded_role.trust_anchors.verify_chain(leaf, tuple(intermediates), now)
         except CertificateUntrusted as error:
             reasons.append(str(error))
     if not chains:
@@ -143,16 +145,16 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
             if reason
             else "invalid certificate or no client certificate supplied"
         )
-    fitting = [
-        RoleMatch(name, loaded, chains[loaded.role.certificate])
-        for name, loaded in roles.items()
-        if loaded.role.certificate in chains and satisfies_constraints(loaded.role, leaf)
+    matches = [
+        RoleMatch(name, loaded_role, chains[loaded_role.role.certificate])
+        for name, loaded_role in roles.items()
+        if loaded_role.role.certificate in chains and satisfies_constraints(loaded_role.role, leaf)
     ]
-    return sorted(fitting, key=lambda match: len(match.chain))
+    return sorted(matches, key=lambda match: len(match.chain))
 
 
-def _is_revoked(chain: Chain, lists: Mapping[str, StoredCRL]) -> bool:
-    return any(each.is_revoked(certificate) for each in lists.values() for certificate in chain)
+def _is_revoked(chain: Chain, crls: Mapping[str, StoredCRL]) -> bool:
+    return any(crl.is_revoked(certificate) for crl in crls.values() for certificate in chain)
 
 
 def hash_public_key(leaf: x509.Certificate) -> str:
@@ -165,7 +167,7 @@ def hash_public_key(leaf: x509.Certificate) -> str:
 def _build_metadata(match: RoleMatch, leaf: x509.Certificate) -> dict[str, str]:
     """Build the token metadata. OIDs are written with dashes, because dots separate the parts of a template."""
     texts = decode_extensions(leaf)
-    allowed = match.loaded.role.allowed_metadata_extensions
+    allowed = match.loaded_role.role.allowed_metadata_extensions
     return {
         **{number.replace(".", "-"): texts[number] for number in allowed if number in texts},
         "authority_key_id": _format_key_id(leaf, x509.AuthorityKeyIdentifier),

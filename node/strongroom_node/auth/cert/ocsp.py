@@ -67,11 +67,11 @@ class OCSPCache:
         is_good, until = self._statuses.get(cache_key, (None, 0.0))
         return is_good if now < until else None
 
-    def put(self, key: CacheKey, is_good: bool, until: float, most: int) -> None:
-        """Cache a result, and evict the oldest entries beyond `most`."""
+    def put(self, key: CacheKey, is_good: bool, until: float, size_max: int) -> None:
+        """Cache a result, and evict the oldest entries beyond `size_max`."""
         self._statuses[key] = is_good, until
         self._statuses.move_to_end(key)
-        while len(self._statuses) > most:
+        while len(self._statuses) > size_max:
             self._statuses.popitem(last=False)
 
 
@@ -93,15 +93,15 @@ async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now:
             results.append(ocsp_response)
             if not ocsp_response[0] or not role.ocsp_query_all_servers:
                 break
-    verdict = all(good for good, _ in results)
-    if not results or (verdict and role.ocsp_query_all_servers and len(results) < len(servers)):
+    is_valid = all(is_status_good for is_status_good, _ in results)
+    if not results or (is_valid and role.ocsp_query_all_servers and len(results) < len(servers)):
         return role.ocsp_fail_open
-    cache.put(cache_key, verdict, min(until for _, until in results), cache_size_max or CACHE_SIZE_DEFAULT)
-    return verdict
+    cache.put(cache_key, is_valid, min(until for _, until in results), cache_size_max or CACHE_SIZE_DEFAULT)
+    return is_valid
 
 
 async def _query_responder(url: str, query: OCSPQuery, now: float, *, retries: int) -> tuple[bool, float] | None:
-    """Return one server's verdict and its expiry, or None without a valid response. Retry 5xx and network errors."""
+    """Return one server's result and its expiry, or None without a valid response. Retry 5xx and network errors."""
     # SHA-1 only identifies the issuer here, and many responders support no other hash.
     request = ocsp.OCSPRequestBuilder().add_certificate(query.leaf, query.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
@@ -136,19 +136,21 @@ def parse_ocsp_response(
 def _extract_status(
     responses: Iterable[ocsp.OCSPSingleResponse], request: ocsp.OCSPRequest, now: float, max_age: float
 ) -> tuple[bool, float] | None:
-    at = datetime.fromtimestamp(now, UTC)
-    for each in responses:
-        named = (each.serial_number, each.issuer_key_hash, each.issuer_name_hash)
-        if named != (request.serial_number, request.issuer_key_hash, request.issuer_name_hash):
+    current_time = datetime.fromtimestamp(now, UTC)
+    for single_response in responses:
+        cert_id = (single_response.serial_number, single_response.issuer_key_hash, single_response.issuer_name_hash)
+        if cert_id != (request.serial_number, request.issuer_key_hash, request.issuer_name_hash):
             continue
-        next_update = each.next_update_utc
-        if each.this_update_utc > at + _SKEW or (next_update is not None and next_update < at - _SKEW):
+        next_update = single_response.next_update_utc
+        if single_response.this_update_utc > current_time + _SKEW or (
+            next_update is not None and next_update < current_time - _SKEW
+        ):
             return None
-        is_good = _STATUSES.get(each.certificate_status)
+        is_good = _STATUSES.get(single_response.certificate_status)
         until = now if next_update is None else min(next_update.timestamp(), now + CACHE_TTL_SECONDS_MAX)
         if max_age and is_good:  # an old response still proves a revocation
-            until = min(until, too_old := each.this_update_utc.timestamp() + max_age)
-            if too_old < now:
+            until = min(until, stale_at := single_response.this_update_utc.timestamp() + max_age)
+            if stale_at < now:
                 return None
         return None if is_good is None else (is_good, until)
     return None
@@ -157,8 +159,10 @@ def _extract_status(
 def _is_authentic(response: ocsp.OCSPResponse, query: OCSPQuery, now: datetime) -> bool:
     """Return whether the issuer, a responder trusted by the role, or a delegate of either signed the response."""
     trusted = [query.issuer, *query.responders]
-    delegates = [each for each in response.certificates[:_DELEGATES_MAX] if _is_delegate(each, trusted, now)]
-    return any(_has_signed(each, response) for each in (*trusted, *delegates))
+    delegates = [
+        certificate for certificate in response.certificates[:_DELEGATES_MAX] if _is_delegate(certificate, trusted, now)
+    ]
+    return any(_has_signed(certificate, response) for certificate in (*trusted, *delegates))
 
 
 def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime) -> bool:
@@ -166,11 +170,11 @@ def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certifica
         usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
         return False
-    is_in_date = certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
+    is_unexpired = certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
     return (
-        is_in_date
+        is_unexpired
         and ExtendedKeyUsageOID.OCSP_SIGNING in usages
-        and any(_has_issued(each, certificate) for each in trusted)
+        and any(_has_issued(issuer, certificate) for issuer in trusted)
     )
 
 
@@ -201,12 +205,12 @@ def _has_signed(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> b
 def _read_responder_urls(leaf: x509.Certificate) -> tuple[str, ...]:
     """Return the OCSP URLs from the certificate's Authority Information Access extension."""
     try:
-        places = leaf.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
+        access_descriptions = leaf.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
     except x509.ExtensionNotFound:
         return ()
     return tuple(
         access_description.access_location.value
-        for access_description in places
+        for access_description in access_descriptions
         if access_description.access_method == AuthorityInformationAccessOID.OCSP
         and isinstance(access_description.access_location, x509.UniformResourceIdentifier)
     )

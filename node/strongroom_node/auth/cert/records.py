@@ -44,15 +44,15 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def describe(self) -> dict[str, Any]:
         """Return the role in API format. Empty lists are returned as null."""
-        shown = {name: getattr(self, name) for name in self.__struct_fields__ if name != "token"}
-        lists = {name: list(value) or None for name, value in shown.items() if isinstance(value, tuple)}
-        return {**shown, **lists, **self.token.describe()}
+        fields = {name: getattr(self, name) for name in self.__struct_fields__ if name != "token"}
+        lists = {name: list(value) or None for name, value in fields.items() if isinstance(value, tuple)}
+        return {**fields, **lists, **self.token.describe()}
 
 
 class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A stored CRL. `issuer` is the CA's name in DER, and serial numbers are big-endian.
 
-    `issuer_text` is the issuer's name normalized for comparison, and `made_at` is the CRL's thisUpdate. Records from
+    `issuer_text` is the issuer's normalized name, and `this_update` is the CRL's thisUpdate. Records from
     earlier releases have neither. `is_unverified` means that no role had the CA, so the signature was not checked.
 
     Vault does not store the issuer. A CRL from a takeover therefore has an empty `issuer`, and applies to every CA.
@@ -63,7 +63,7 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     url: str = ""
     next_update: float = 0.0
     issuer_text: str = ""
-    made_at: float = 0.0
+    this_update: float = msgspec.field(name="made_at", default=0.0)
     is_unverified: bool = False
 
     def is_revoked(self, certificate: x509.Certificate) -> bool:

@@ -59,7 +59,7 @@ async def refresh_crls(engine: CertEngine) -> float:
     """
     now = engine.system.now()
     for name, before in engine.load_crls().items():
-        if not before.url or now < engine.lists_due.get(name, 0.0):
+        if not before.url or now < engine.crl_refresh_times.get(name, 0.0):
             continue
         try:
             fetched_crl = await _fetch(engine, before.url)
@@ -72,9 +72,10 @@ async def refresh_crls(engine: CertEngine) -> float:
                 if CRLS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
                     CRLS.put(tx, name, before, crl)
             await tx.commit()
-        engine.lists_due[name] = min(max(fetched_crl.next_update, now), now + REFRESH_SECONDS_MAX)
+        engine.crl_refresh_times[name] = min(max(fetched_crl.next_update, now), now + REFRESH_SECONDS_MAX)
     return min(
-        (engine.lists_due.get(name, now) for name, crl in engine.load_crls().items() if crl.url), default=math.inf
+        (engine.crl_refresh_times.get(name, now) for name, crl in engine.load_crls().items() if crl.url),
+        default=math.inf,
     )
 
 
@@ -103,7 +104,7 @@ def _require_newer(crl: StoredCRL, before: StoredCRL) -> None:
         return
     if before.issuer != crl.issuer and before.issuer_text != crl.issuer_text:
         raise BadRequest("the CRL has a different issuer than the stored one")
-    if crl.made_at < before.made_at:
+    if crl.this_update < before.this_update:
         raise BadRequest("the CRL is older than the stored one")
 
 
@@ -119,11 +120,13 @@ async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
 
 async def _load_x509_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
     roles = await engine.load_roles()
-    authorities = [each for loaded in roles.values() for each in loaded.authorities.certificates]
-    return await engine.system.run_blocking(parse_crl, data, url, authorities)
+    ca_certificates = [
+        certificate for loaded_role in roles.values() for certificate in loaded_role.trust_anchors.certificates
+    ]
+    return await engine.system.run_blocking(parse_crl, data, url, ca_certificates)
 
 
-def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> StoredCRL:
+def parse_crl(data: bytes, url: str, ca_certificates: list[x509.Certificate]) -> StoredCRL:
     """Parse a CRL in PEM or DER, which takes up to a second. Raise BadRequest if it is invalid.
 
     If a known CA has the issuer's name, it must have signed the CRL. Otherwise a man in the middle could undo
@@ -134,20 +137,24 @@ def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> Sto
     try:
         crl = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
         issuer_text = normalize_distinguished_name(crl.issuer)
-        named = [each for each in authorities if normalize_distinguished_name(each.subject) == issuer_text]
-        if named and not any(crl.is_signature_valid(each.public_key()) for each in named):  # type: ignore[arg-type]
+        issuers = [
+            certificate
+            for certificate in ca_certificates
+            if normalize_distinguished_name(certificate.subject) == issuer_text
+        ]
+        if issuers and not any(crl.is_signature_valid(certificate.public_key()) for certificate in issuers):  # type: ignore[arg-type]
             raise BadRequest("the CRL is not signed by its issuer")
         _reject_partial_crl(crl)
         next_update = crl.next_update_utc
-        serials = frozenset(encode_serial(each.serial_number) for each in crl)
+        serials = frozenset(encode_serial(certificate.serial_number) for certificate in crl)
         return StoredCRL(
             issuer=crl.issuer.public_bytes(),
             serials=serials,
             url=url,
             next_update=0.0 if next_update is None else next_update.timestamp(),
             issuer_text=issuer_text,
-            made_at=crl.last_update_utc.timestamp(),
-            is_unverified=not named,
+            this_update=crl.last_update_utc.timestamp(),
+            is_unverified=not issuers,
         )
     except UNREADABLE as error:
         raise BadRequest(f"failed to parse CRL: {str(error)[:200]}") from None

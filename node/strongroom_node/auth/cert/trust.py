@@ -45,25 +45,30 @@ class TrustAnchors:
         self._names = {certificate.subject for certificate in certificates}
         self._store = Store(list(certificates))
 
-    def verify_chain(self, leaf: x509.Certificate, sent: Chain, now: datetime) -> Chain:
+    def verify_chain(self, leaf: x509.Certificate, intermediates: Chain, now: datetime) -> Chain:
         """Return the chain from a client certificate to a trust anchor, including both. Raises CertificateUntrusted.
 
-        `sent` holds the intermediates that the client sent. Only one per subject is tried, because a client could send
+        Only one of the client's `intermediates` is tried per subject, because a client could send
         many that sign each other. One issued directly by a trust anchor is preferred.
         """
         if not leaf.not_valid_before_utc <= now <= leaf.not_valid_after_utc:
             raise CertificateUntrusted("certificate has expired or is not yet valid")
         if leaf in self.certificates:
             return (leaf,)
-        between = {each.subject: each for each in sorted(sent, key=lambda each: each.issuer in self._names)}
-        if not self._names.intersection([leaf.issuer, *(each.issuer for each in between.values())]):
+        intermediates_by_subject = {
+            certificate.subject: certificate
+            for certificate in sorted(intermediates, key=lambda certificate: certificate.issuer in self._names)
+        }
+        if not self._names.intersection(
+            [leaf.issuer, *(certificate.issuer for certificate in intermediates_by_subject.values())]
+        ):
             raise CertificateUntrusted
         if not allows_client_auth(leaf):
             raise CertificateUntrusted("certificate specifies an incompatible key usage")
         rules = PolicyBuilder().extension_policies(ca_policy=_CA_RULES, ee_policy=_LEAF_RULES)
         verifier = rules.store(self._store).time(now).max_chain_depth(DEPTH_MAX).build_client_verifier()
         try:
-            return tuple(verifier.verify(leaf, list(between.values())).chain)
+            return tuple(verifier.verify(leaf, list(intermediates_by_subject.values())).chain)
         except VerificationError as error:
             raise CertificateUntrusted(_extract_reason(error)) from None
 
@@ -79,5 +84,5 @@ def allows_client_auth(certificate: x509.Certificate) -> bool:
 
 def _extract_reason(error: VerificationError) -> str:
     """Return the library's error message without its boilerplate."""
-    plain = str(error).removeprefix("validation failed: ").removeprefix("candidates exhausted: ")
-    return plain.partition(" (encountered")[0][:200]
+    reason = str(error).removeprefix("validation failed: ").removeprefix("candidates exhausted: ")
+    return reason.partition(" (encountered")[0][:200]

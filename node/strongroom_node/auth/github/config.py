@@ -21,32 +21,32 @@ NO_ID: Final = (
 
 def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration in API format."""
-    named = {name: getattr(config, name) for name in ("organization", "organization_id", "base_url")}
-    return named | config.token.describe()
+    fields = {name: getattr(config, name) for name in ("organization", "organization_id", "base_url")}
+    return fields | config.token.describe()
 
 
 async def write(engine: GitHubEngine, request: Request) -> Response | None:
     """Update the provided fields. Look up the organization ID on GitHub if it is not known."""
     before = engine.get_config() or Config(organization="")
-    named = request.fields.get("organization", before.organization)
-    if not is_valid_map_key(named):
+    organization = request.fields.get("organization", before.organization)
+    if not is_valid_map_key(organization):
         raise BadRequest(
-            "organization is a required parameter" if not named else "organization is not a valid GitHub name"
+            "organization is a required parameter" if not organization else "organization is not a valid GitHub name"
         )
     base_url = before.base_url
     if request.has("base_url"):
         base_url = normalize_base_url(request.fields["base_url"])
-    is_same = (named.lower(), base_url) == (before.organization.lower(), before.base_url)
+    is_same = (organization.lower(), base_url) == (before.organization.lower(), before.base_url)
     number, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
     if not number:
         try:
-            number = await fetch_organization_id(base_url, named)
+            number = await fetch_organization_id(base_url, organization)
         except RequestError as error:
             warning = NO_ID.format(reason="; ".join(error.messages))
 
     def build_config(before: Config | None, request: Request) -> Config:
         token = parse_token_params(request, None if before is None else before.token)
-        return Config(organization=named, organization_id=number, base_url=base_url, token=token)
+        return Config(organization=organization, organization_id=number, base_url=base_url, token=token)
 
     await CONFIG.change(engine, request, build_config)
     return Response(warnings=[warning]) if warning else None

@@ -59,8 +59,8 @@ class GitHubEngine(Engine):
         """Return the map entries that apply to this user and these teams, by storage key."""
         names = [(TEAMS, name) for name in (DEFAULT_KEY, *teams)] + [(USERS, name) for name in (DEFAULT_KEY, user)]
         mappings_by_key = {
-            each.folder + name.lower(): each.get(self.view, name.lower())
-            for each, name in names
+            records.folder + name.lower(): records.get(self.view, name.lower())
+            for records, name in names
             if is_valid_map_key(name)
         }
         return {key: text for key, text in mappings_by_key.items() if text}

@@ -51,15 +51,15 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
     names = [
         name for team in caller.teams if team.organization.id == organization.id for name in (team.slug, team.name)
     ]
-    mapped = engine.find_mappings(names, caller.login)
+    mappings = engine.find_mappings(names, caller.login)
     return Login(
         alias=caller.login,
         groups=list(dict.fromkeys(name for name in names if name)),
         display_name=caller.login,
         metadata={"username": caller.login, "org": organization.login},
         internal={"token": token},
-        token=config.token.adding(collect_policies(mapped.values())),
-        records=(CONFIG.folder, *mapped),
+        token=config.token.adding(collect_policies(mappings.values())),
+        records=(CONFIG.folder, *mappings),
     )
 
 

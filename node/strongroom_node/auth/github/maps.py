@@ -16,7 +16,7 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
         value = records.find(engine, request)
         return None if value is None else Response(data={"key": request.fields["key"], "value": value})
 
-    listed, one = records.paths(
+    list_path, item_path = records.paths(
         f"map/{name}/{{key}}",
         fields={
             "key": Name(f'{key} "{DEFAULT_KEY}" applies to every member.'),
@@ -28,7 +28,7 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
         help=f"Manage the policies of {name}.",
         list_help=f"List the {name} map.",
     )
-    return replace(listed, read=listed.list), one
+    return replace(list_path, read=list_path.list), item_path
 
 
 PATHS: Final = (

@@ -29,8 +29,8 @@ def validate_claims(claims: Claims, expected: ExpectedClaims, role: Role, now: f
 
 def check_auth_age(claims: Claims, role: Role, now: float) -> None:
     """Raise BadRequest if the role sets `max_age` and `auth_time` is older than that, or missing."""
-    proved = read_time_claim(claims, "auth_time")
-    if role.max_age and now - proved > role.max_age + _resolve_leeways(role).clock_skew:
+    auth_time = read_time_claim(claims, "auth_time")
+    if role.max_age and now - auth_time > role.max_age + _resolve_leeways(role).clock_skew:
         raise build_validation_error("the user must reauthenticate with the provider (auth_time)")
 
 
@@ -90,7 +90,9 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
         if role.bound_claims_type == "glob":
             matches = any(isinstance(value, str) and matches_any(value, bound_values) for value in claim_values)
         else:
-            matches = any(_is_same(one, other) for one in bound_values for other in claim_values)
+            matches = any(
+                _is_same(bound_value, claim_value) for bound_value in bound_values for claim_value in claim_values
+            )
         if not matches:
             raise BadRequest(
                 f'error validating claims: claim "{name}" does not match any associated bound claim values'
@@ -101,9 +103,9 @@ def _wrap_in_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _is_same(one: Any, other: Any) -> bool:
+def _is_same(first: Any, second: Any) -> bool:
     """Compare two values without treating True as equal to 1."""
-    return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)
+    return isinstance(first, bool) == isinstance(second, bool) and bool(first == second)
 
 
 def read_user_claim(claims: Claims, role: Role) -> str:
@@ -146,8 +148,8 @@ def _read_groups(claims: Claims, name: str, provider: str) -> list[str]:
         raise BadRequest(f'failed to fetch groups: "{name}" claim not found in token')
     if isinstance(claim, str) and provider in _SEPARATORS:
         claim = claim.split(_SEPARATORS[provider])
-    listed = _wrap_in_list(claim)
-    for value in listed:
+    group_names = _wrap_in_list(claim)
+    for value in group_names:
         if not isinstance(value, str):
             raise BadRequest(f"a value in groups claim could not be parsed as string: {type(value).__name__}")
-    return [value for value in listed if value]
+    return [value for value in group_names if value]

@@ -140,11 +140,11 @@ async def _check_key_set(config: Config) -> None:
         raise BadRequest("could not parse CA PEM value successfully") from error
     except WebFailed as error:
         _log.warning("configuration rejected: cannot fetch the provider's keys", kind=kind, reason=str(error))
-        explanation = _KEYS_INSIDE if str(error) == INSIDE else ""
+        explanation = _INTERNAL_JWKS_HINT if str(error) == INSIDE else ""
         raise BadRequest(f"error checking {kind} URL{explanation}") from error
 
 
-_KEYS_INSIDE: Final = (
+_INTERNAL_JWKS_HINT: Final = (
     ": its jwks_uri points to an internal address, which only an operator may configure; set "
     "jwks_url and jwks_ca_pem instead of oidc_discovery_url"
 )

@@ -43,7 +43,9 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     redirect_uri = str(request.get("redirect_uri", ""))
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
-    if role.role_type != "oidc" or not any(is_redirect(one, redirect_uri) for one in role.allowed_redirect_uris):
+    if role.role_type != "oidc" or not any(
+        is_redirect(allowed_uri, redirect_uri) for allowed_uri in role.allowed_redirect_uris
+    ):
         _log.warning("oidc login rejected: invalid role or redirect_uri", role=name, mount=engine.mount.path)
         return Response(data={"auth_url": ""})
     metadata = await issuer.metadata.get()
@@ -64,8 +66,8 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         parameters["max_age"] = str(int(role.max_age))
     if config.oidc_response_mode == "form_post":
         parameters["response_mode"] = "form_post"
-    joint = "&" if "?" in metadata.authorization_endpoint else "?"
-    return Response(data={"auth_url": f"{metadata.authorization_endpoint}{joint}{urlencode(parameters)}"})
+    separator = "&" if "?" in metadata.authorization_endpoint else "?"
+    return Response(data={"auth_url": f"{metadata.authorization_endpoint}{separator}{urlencode(parameters)}"})
 
 
 async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
@@ -73,8 +75,8 @@ async def handle_callback(engine: JWTEngine, request: Request) -> Response | Non
     issuer = engine.require_issuer()
     pending_login, role = _load_login_state_and_role(engine, issuer, request)
     presented_nonce = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
-    mine = state.derive_secret(issuer.config.state_key, "client", presented_nonce)
-    if pending_login.client_nonce and not hmac.compare_digest(pending_login.client_nonce, mine):
+    nonce_hash = state.derive_secret(issuer.config.state_key, "client", presented_nonce)
+    if pending_login.client_nonce and not hmac.compare_digest(pending_login.client_nonce, nonce_hash):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:
         id_claims, access_token = await _redeem_code(engine, issuer, pending_login, role, str(request.get("code", "")))
@@ -135,10 +137,10 @@ async def _redeem_code(
 ) -> tuple[Claims, str]:
     """Return the user's claims and access token for a code, or only claims for a posted ID token. Raises BadRequest."""
     if not code:
-        early = engine.view.get(pending_login.storage_key)
-        if not early:
+        posted_token = engine.view.get(pending_login.storage_key)
+        if not posted_token:
             raise BadRequest(f"{FAILED} No code or id_token received.")
-        return await _verify_id_token(engine, issuer, pending_login, role, early.decode()), ""
+        return await _verify_id_token(engine, issuer, pending_login, role, posted_token.decode()), ""
     metadata = await issuer.metadata.get()
     try:
         response = await issuer.provider.exchange_code(
@@ -151,14 +153,14 @@ async def _redeem_code(
     if not metadata.userinfo_endpoint or not access_token:
         return id_claims, access_token
     try:
-        more = await issuer.provider.fetch_userinfo(metadata, access_token)
+        userinfo = await issuer.provider.fetch_userinfo(metadata, access_token)
     except WebFailed as error:
         _log.warning(
             "oidc userinfo request failed; using only the ID token's claims", mount=engine.mount.path, reason=str(error)
         )
         return id_claims, access_token
     return (
-        {**id_claims, **more} if more.get("sub") == id_claims.get("sub") else id_claims
+        {**id_claims, **userinfo} if userinfo.get("sub") == id_claims.get("sub") else id_claims
     ), access_token  # section 5.3.2
 
 

@@ -92,11 +92,11 @@ async def delete_expired_states(view: StorageView, now: float) -> float:
 
     Return the next expiry.
     """
-    while places := [
+    while expired_keys := [
         state_key for state_key in view.walk(STATES, limit=PAGE_SIZE) if int(state_key.partition("/")[0], 16) <= now
     ]:
         with view.transaction() as tx:
-            for state_key in places:
+            for state_key in expired_keys:
                 tx.delete(STATES + state_key)
         await tx.commit()
     return min((int(first.partition("/")[0], 16) for first in view.walk(STATES, limit=1)), default=math.inf)

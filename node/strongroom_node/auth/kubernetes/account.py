@@ -36,14 +36,14 @@ class _Header(msgspec.Struct, frozen=True):
     alg: str
 
 
-class _Named(msgspec.Struct, frozen=True):
+class _ObjectReference(msgspec.Struct, frozen=True):
     name: str = ""
     uid: str = ""
 
 
-class _Projected(msgspec.Struct, frozen=True):
+class _ProjectedClaims(msgspec.Struct, frozen=True):
     namespace: str = ""
-    serviceaccount: _Named = _Named()
+    serviceaccount: _ObjectReference = _ObjectReference()
 
 
 class _Claims(msgspec.Struct, frozen=True):
@@ -54,7 +54,7 @@ class _Claims(msgspec.Struct, frozen=True):
     exp: float | None = None
     nbf: float | None = None
     iat: float | None = None
-    projected: _Projected | None = msgspec.field(name="kubernetes.io", default=None)
+    projected: _ProjectedClaims | None = msgspec.field(name="kubernetes.io", default=None)
     old_namespace: str = msgspec.field(name=f"{_LEGACY_PREFIX}/namespace", default="")
     old_name: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.name", default="")
     old_uid: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.uid", default="")
@@ -122,8 +122,8 @@ def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAcco
     """Return the account if its names are valid in Kubernetes. They are used in aliases and URLs."""
     account = ServiceAccount(claims.old_namespace, claims.old_name, claims.old_uid, claims.old_secret, audiences)
     if claims.projected is not None:
-        named = claims.projected.serviceaccount
-        account = ServiceAccount(claims.projected.namespace, named.name, named.uid, audiences=audiences)
+        account_ref = claims.projected.serviceaccount
+        account = ServiceAccount(claims.projected.namespace, account_ref.name, account_ref.uid, audiences=audiences)
     if not (_NAME.fullmatch(account.namespace) and _NAME.fullmatch(account.name) and _UID.fullmatch(account.uid)):
         raise PermissionDenied
     return account

@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
-_OWN_FIELDS: Final[dict[str, Field]] = {
+_METHOD_FIELDS: Final[dict[str, Field]] = {
     "password_policy": Text("Password policy for `config/rotate-root`."),
     "rotation_url": Text("Server on which `config/rotate-root` changes the password; `url` by default."),
     "schema": Text("How `config/rotate-root` changes the password: openldap, or ad for Active Directory."),
@@ -25,8 +25,8 @@ _OWN_FIELDS: Final[dict[str, Field]] = {
 
 def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without passwords and private keys."""
-    own = {name: getattr(config, name) for name in _OWN_FIELDS}
-    return {**config.settings.describe(), **own, **NO_SCHEDULED_ROTATION, **config.token.describe()}
+    fields = {name: getattr(config, name) for name in _METHOD_FIELDS}
+    return {**config.settings.describe(), **fields, **NO_SCHEDULED_ROTATION, **config.token.describe()}
 
 
 def update_config(before: Config | None, request: Request) -> Config:
@@ -58,7 +58,7 @@ async def write(engine: LDAPEngine, request: Request) -> Response | None:
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**FIELDS, **_OWN_FIELDS, **SCHEDULED_ROTATION_FIELDS, **TOKEN_FIELDS},
+    fields={**FIELDS, **_METHOD_FIELDS, **SCHEDULED_ROTATION_FIELDS, **TOKEN_FIELDS},
     describe=_describe_config,
     write=write,
     response_fields=SCHEDULED_ROTATION_FIELDS,

@@ -24,28 +24,28 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     username, password = str(request.fields["username"]), str(request.get("password", ""))
     if not password:
         raise BadRequest("password cannot be of zero length when passwordless binds are being denied")
-    person = await _authenticate(engine, username, password)
+    directory_user = await _authenticate(engine, username, password)
     config = engine.get_config()  # reread, because it may have changed during the directory requests
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    groups, mapped = _resolve_groups_and_mappings(engine, username, person)
+    groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
     upn_suffix = f"@{config.settings.upndomain}" if config.settings.upndomain else ""
     suffix = "" if config.settings.username_as_alias else upn_suffix
-    equivalents = tuple(spelling + suffix for spelling in person.spellings)
+    equivalent_names = tuple(spelling + suffix for spelling in directory_user.spellings)
     login = Login(
-        alias=fold_case(username) + suffix if equivalents else person.name,
-        equivalent_aliases=equivalents,
-        former_aliases=person.former_names,
+        alias=fold_case(username) + suffix if equivalent_names else directory_user.name,
+        equivalent_aliases=equivalent_names,
+        former_aliases=directory_user.former_names,
         alias_metadata={"name": username},
         groups=groups,
         display_name=username,
         metadata={"username": username},
         internal={_PASSWORD: password},  # a renewal binds again
-        token=config.token.adding(_collect_policies(mapped)),
-        records=(CONFIG.folder, *mapped),
+        token=config.token.adding(_collect_policies(mappings)),
+        records=(CONFIG.folder, *mappings),
     )
     response = Response(data={}, login=login)
-    if not person.groups:
+    if not directory_user.groups:
         response.warn(
             f'no LDAP groups found in groupDN "{config.settings.groupdn}"; '
             "only policies from locally-defined groups available"
@@ -60,20 +60,20 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     password = str(request.secret_data.get(_PASSWORD, ""))
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
-    person = await _authenticate(engine, username, password)
-    groups, mapped = _resolve_groups_and_mappings(engine, username, person)
-    params = engine.get_config().token.adding(_collect_policies(mapped))
+    directory_user = await _authenticate(engine, username, password)
+    groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
+    params = engine.get_config().token.adding(_collect_policies(mappings))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=groups, token=params))
 
 
 def _resolve_groups_and_mappings(
-    engine: LDAPEngine, username: str, person: DirectoryUser
+    engine: LDAPEngine, username: str, directory_user: DirectoryUser
 ) -> tuple[list[str], dict[str, PolicyMapping]]:
     """Return a user's directory and local groups, and the local mappings of the user and the groups by storage key."""
-    users = _find_mappings(engine, USERS, (username, *person.spellings))
+    users = _find_mappings(engine, USERS, (username, *directory_user.spellings))
     local_groups = (name for mapping in users.values() for name in mapping.groups)
-    groups = list(dict.fromkeys((*person.groups, *local_groups)))
+    groups = list(dict.fromkeys((*directory_user.groups, *local_groups)))
     return groups, users | _find_mappings(engine, GROUPS, groups)
 
 
@@ -87,8 +87,8 @@ def _find_mappings(
     }
 
 
-def _collect_policies(mapped: dict[str, PolicyMapping]) -> list[str]:
-    return sorted({policy for mapping in mapped.values() for policy in mapping.policies})
+def _collect_policies(mappings: dict[str, PolicyMapping]) -> list[str]:
+    return sorted({policy for mapping in mappings.values() for policy in mapping.policies})
 
 
 def resolve_login_alias(request: Request) -> str:
@@ -100,19 +100,19 @@ def resolve_login_alias(request: Request) -> str:
 async def _authenticate(engine: LDAPEngine, username: str, password: str) -> DirectoryUser:
     """Return the authenticated user. Raise CredentialsInvalid, or BadRequest if the directory request fails."""
     config = engine.get_config()
-    person = None
+    directory_user = None
     if is_valid_username(username, config.settings):
         try:
-            person = await engine.get_directory_client().run(
+            directory_user = await engine.get_directory_client().run(
                 lambda connection: authenticate(connection, config, username, password)
             )
         except DirectoryFailed as error:
             raise BadRequest(format_multierror(str(error))) from None
         except FilterInvalid as error:  # a template function, such as `slice`, may cut through an escape
             raise BadRequest(f"ldap operation failed: userfilter is invalid for this username: {error}") from None
-    if person is None:
+    if directory_user is None:
         raise CredentialsInvalid(BIND_FAILED)
-    return person
+    return directory_user
 
 
 PATHS = (

@@ -24,13 +24,13 @@ BIND_FAILED: Final = "ldap operation failed: failed to bind as user"
 TOKEN_GROUPS_MAX: Final = 1015
 """Active Directory's limit on the group memberships of one user."""
 
-_WRONG: Final = frozenset({32, 34, 48, 49})
+_INVALID_CREDENTIAL_CODES: Final = frozenset({32, 34, 48, 49})
 """Bind result codes for a wrong name or password. All other codes indicate a problem in the directory."""
 
-_TOO_MANY: Final = 4
+_SIZE_LIMIT_EXCEEDED: Final = 4
 """The result code sizeLimitExceeded."""
 
-_ANYTHING: Final = filters.encode("(objectClass=*)")
+_ANY_ENTRY: Final = filters.encode("(objectClass=*)")
 _NOT_IN_UPN: Final = frozenset('"/\\[]:;|=,+*?<>@')
 _RDN: Final = re.compile(r"([A-Za-z0-9.-]+)=((?:[^,+\\]|\\.)*)(?:[,+]\s*|$)", re.DOTALL)
 _ESCAPED: Final = re.compile(rb"\\(?:([0-9A-Fa-f]{2})|(.))", re.DOTALL)
@@ -72,7 +72,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     try:
         await connection.bind(dn, password)
     except DirectoryErrorResult as error:
-        if error.code in _WRONG:
+        if error.code in _INVALID_CREDENTIAL_CODES:
             return None
         _log.warning("ldap user bind rejected", code=error.code)
         raise BadRequest(BIND_FAILED) from None
@@ -86,7 +86,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     user_match = user_match or await _find_user(connection, settings, username)
     if user_match is None and may_be_hidden:
         user_match = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
-    if user_match is None or _matched_other_spelling(username, user_match.texts(settings.userattr)):
+    if user_match is None or _is_other_spelling_match(username, user_match.texts(settings.userattr)):
         return None
     name, former_names = await _resolve_alias_names(connection, settings, user_match, username)
     is_spelling_known = bool(user_match.texts(settings.userattr)) or settings.case_sensitive_names
@@ -105,19 +105,19 @@ async def _list_folded_spellings(connection: Connection, settings: Settings, use
     """
     spellings = list_equivalent_spellings(username)
     other = await _find_user(connection, settings, spellings[1]) if len(spellings) > 1 else None
-    own = None if other is None else await _find_user(connection, settings, username)
-    return spellings if other is not None and own is not None and own.dn == other.dn else ()
+    own_entry = None if other is None else await _find_user(connection, settings, username)
+    return spellings if other is not None and own_entry is not None and own_entry.dn == other.dn else ()
 
 
-def _matched_other_spelling(username: str, names: list[str]) -> bool:
+def _is_other_spelling_match(username: str, names: list[str]) -> bool:
     """Return whether the directory matched the typed name to a different spelling, such as `strasse` to `straße`.
 
     Each spelling would get its own lockout counter, and possibly its own entity. Source: RFC 4518, section 2.2; RFC
     3454, table B.2.
     """
-    plain = [unicodedata.normalize("NFKC", name) for name in names]
-    same = [name for name in plain if name.casefold() == username.casefold()]
-    return bool(same) and all(name.lower() != username.lower() for name in same)
+    normalized_names = [unicodedata.normalize("NFKC", name) for name in names]
+    matching_names = [name for name in normalized_names if name.casefold() == username.casefold()]
+    return bool(matching_names) and all(name.lower() != username.lower() for name in matching_names)
 
 
 def _has_bind_account(settings: Settings) -> bool:
@@ -162,9 +162,9 @@ async def _find_user(connection: Connection, settings: Settings, username: str) 
     if not settings.upndomain:
         return await _find_unique_entry(connection, settings, settings.userattr, username)
     upn = _build_bind_name(settings, username)
-    explicit = await _find_unique_entry(connection, settings, "userPrincipalName", upn)
-    if explicit is not None or await _search_users(connection, settings, f"(userPrincipalName={filters.escape(upn)})"):
-        return explicit  # None if the name belongs to a user whom the filter excludes
+    upn_entry = await _find_unique_entry(connection, settings, "userPrincipalName", upn)
+    if upn_entry is not None or await _search_users(connection, settings, f"(userPrincipalName={filters.escape(upn)})"):
+        return upn_entry  # None if the name belongs to a user whom the filter excludes
     return await _find_unique_entry(connection, settings, "sAMAccountName", username)
 
 
@@ -187,7 +187,7 @@ async def _search_users(connection: Connection, settings: Settings, search_filte
     try:
         return await connection.search(search)
     except DirectoryErrorResult as error:
-        if error.code == _TOO_MANY:
+        if error.code == _SIZE_LIMIT_EXCEEDED:
             return [Entry("", {}), Entry("", {})]
         _log.warning("ldap user search rejected", code=error.code)
         return []
@@ -206,7 +206,9 @@ async def _resolve_alias_names(
     if settings.username_as_alias:
         return lower_case(accented_names), (*list_legacy_spellings(accented_names), *list_legacy_spellings(username))
     if settings.upndomain:
-        name, before = (_build_bind_name(settings, each) for each in (lower_case(accented_names), username.lower()))
+        name, before = (
+            _build_bind_name(settings, candidate) for candidate in (lower_case(accented_names), username.lower())
+        )
         return name, (*names, before) if before != name else tuple(names)
     if len(names) != 1:
         raise BadRequest(
@@ -217,16 +219,16 @@ async def _resolve_alias_names(
         return names[0], ()
     # Users may be able to edit some of their attributes, so a value that looks like a DN could be another user's.
     is_dn = _RDN.match(names[0]) is not None
-    sees_others = settings.discoverdn or _has_bind_account(
+    can_see_other_users = settings.discoverdn or _has_bind_account(
         settings
     )  # users who search as themselves may see no one else
-    same = (
+    matching_entries = (
         []
-        if is_dn or not sees_others
+        if is_dn or not can_see_other_users
         else await _search_users(connection, settings, f"({settings.userattr}={filters.escape(names[0])})")
     )
-    is_only_one = len(same) == 1  # no result is inconclusive: there may be hidden duplicates
-    return (names[0], (entry.dn,)) if is_only_one else (entry.dn, (names[0],))
+    is_unique = len(matching_entries) == 1  # no result is inconclusive: there may be hidden duplicates
+    return (names[0], (entry.dn,)) if is_unique else (entry.dn, (names[0],))
 
 
 def _restore_accents(settings: Settings, names: list[str], username: str) -> str:
@@ -237,9 +239,11 @@ def _restore_accents(settings: Settings, names: list[str], username: str) -> str
     is_account = settings.userattr.lower() == "samaccountname"
     if not (is_account if settings.upndomain else settings.userfilter == USER_FILTER):
         return username
-    plain = [unicodedata.normalize("NFKC", name) for name in names]
-    same = [name for name in plain if strip_accents(name.lower()) == strip_accents(username.lower())]
-    return username if not same or username.lower() in map(str.lower, same) else same[0]
+    normalized_names = [unicodedata.normalize("NFKC", name) for name in names]
+    matching_names = [
+        name for name in normalized_names if strip_accents(name.lower()) == strip_accents(username.lower())
+    ]
+    return username if not matching_names or username.lower() in map(str.lower, matching_names) else matching_names[0]
 
 
 async def _list_groups(connection: Connection, settings: Settings, dn: str, username: str) -> list[str]:
@@ -267,26 +271,26 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
 
 async def _fetch_token_groups(connection: Connection, settings: Settings, dn: str) -> list[Entry]:
     """Return a user's groups from Active Directory's `tokenGroups`, which includes nested groups."""
-    person = await connection.search(Search(dn, _ANYTHING, ["tokenGroups"], Scope.BASE))
-    sids = [sid for entry in person for sid in entry.attributes.get("tokengroups", [])]
+    user_entries = await connection.search(Search(dn, _ANY_ENTRY, ["tokenGroups"], Scope.BASE))
+    sids = [sid for entry in user_entries for sid in entry.attributes.get("tokengroups", [])]
     group_entries: list[Entry] = []
     for sid in sids[:TOKEN_GROUPS_MAX]:
         try:
             group_entries += await connection.search(
-                Search(f"<SID={sid.hex()}>", _ANYTHING, [settings.groupattr], Scope.BASE)
+                Search(f"<SID={sid.hex()}>", _ANY_ENTRY, [settings.groupattr], Scope.BASE)
             )
         except DirectoryErrorResult as error:  # a group in another domain, or one without read access
             _log.warning("ldap group lookup by SID failed", code=error.code)
     return group_entries
 
 
-def _extract_group_names(entry: Entry, settings: Settings, person: str) -> list[str]:
+def _extract_group_names(entry: Entry, settings: Settings, user_dn: str) -> list[str]:
     """Return a group's names: its `groupattr` values, or their CNs if they are DNs as in memberOf, else its own CN.
 
     The last fallback is skipped if `groupfilter` matched the user's own entry, because it would yield the user's name.
     """
     values = entry.texts(settings.groupattr)
-    if not values and entry.dn.lower() == person.lower():
+    if not values and entry.dn.lower() == user_dn.lower():
         return []
     if values and settings.groupattr.lower() == "cn":
         return values  # a group named `cn=admins` must not be mapped to admins
@@ -299,14 +303,14 @@ def _extract_group_names(entry: Entry, settings: Settings, person: str) -> list[
 def extract_common_name(dn: str, *, capitals_only: bool = False) -> str:
     """Return the first CN of a distinguished name, or the string itself if it is not a DN or has no CN."""
     names: list[str] = []
-    at = 0
-    while at < len(dn):
-        match = _RDN.match(dn, at)
+    offset = 0
+    while offset < len(dn):
+        match = _RDN.match(dn, offset)
         if match is None:
             return dn
         if match[1] == "CN" or (not capitals_only and match[1].lower() == "cn"):
             names.append(match[2])
-        at = match.end()
+        offset = match.end()
     if not names:
         return dn
     raw = _ESCAPED.sub(lambda pair: bytes.fromhex(pair[1].decode()) if pair[1] else pair[2], names[0].encode())

@@ -40,7 +40,7 @@ def _declare_mapping_paths(
         data: dict[str, Any] = {"policies": list(mapping.policies)}
         return Response(data=data | ({"groups": ",".join(mapping.groups)} if "groups" in fields else {}))
 
-    listed, one = records.paths(
+    list_path, item_path = records.paths(
         f"{url}/{{name+}}",
         fields={"name": WrittenName(f"Name of the {description} in the directory."), **fields},
         read=read,
@@ -48,10 +48,10 @@ def _declare_mapping_paths(
         help=f"Manage the policies of a {description}.",
         list_help=f"List the {description}s that have a policy mapping.",
     )
-    spelled: dict[str, Any] = {
-        verb.value: partial(_handle_with_normalized_names, handler) for verb, handler in one.handlers.items()
+    normalizing_handlers: dict[str, Any] = {
+        verb.value: partial(_handle_with_normalized_names, handler) for verb, handler in item_path.handlers.items()
     }
-    return listed, replace(one, **spelled)
+    return list_path, replace(item_path, **normalizing_handlers)
 
 
 _POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies granted at login.")}

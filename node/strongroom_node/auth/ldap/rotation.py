@@ -49,17 +49,17 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
         new_password = generate_policy_password(engine.system, config.password_policy)
 
     async def change(connection: Connection) -> None:
-        await connection.bind(account, present)
+        await connection.bind(account, current_password)
         await engine.system.require_active()  # else the next active node, which may rotate too, would not know it
         await change_password(connection, config.schema, dn, new_password)
 
     try:
-        present, dn = await directory.run(lambda connection: _bind_and_find_account(connection, config))
-        await _store_passwords(engine, config.settings.bindpass, present, new_password)
+        current_password, dn = await directory.run(lambda connection: _bind_and_find_account(connection, config))
+        await _store_passwords(engine, config.settings.bindpass, current_password, new_password)
         try:
             await directory.run(change, is_change=True)
         except DirectoryErrorResult:
-            await _store_passwords(engine, present, present, "")
+            await _store_passwords(engine, current_password, current_password, "")
             raise
         await directory.run(lambda connection: connection.bind(account, new_password))
     except DirectoryFailed as error:
@@ -67,7 +67,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
         raise BadRequest(
             f"the rotation failed; if the password may have changed, both passwords are stored: {reason}"
         ) from None
-    await _store_passwords(engine, present, new_password, "")
+    await _store_passwords(engine, current_password, new_password, "")
 
 
 async def _bind_and_find_account(connection: Connection, config: Config) -> tuple[str, str]:

@@ -59,7 +59,7 @@ async def _log_in(engine: OktaEngine, request: Request) -> Response | None:
         status = transaction.status
         if status == "MFA_REQUIRED" and not config.bypass_okta_mfa:
             status = (await _verify_second_factor(engine, api, transaction, request)).status
-        _require_authenticated(status, is_password_enough=config.bypass_okta_mfa)
+        _require_authenticated(status, is_password_sufficient=config.bypass_okta_mfa)
         response = Response(login=await _build_login(engine, config, transaction, username, password))
     if status == "PASSWORD_WARN":
         response.warn("Your Okta password is in warning state and needs to be changed soon.")
@@ -74,7 +74,7 @@ async def renew(engine: OktaEngine, request: Request) -> Response | None:
     username = token.meta.get("username", "")
     with _count_login(engine):
         transaction = await OktaAPI(engine.client, config).verify_password(username, password)
-        _require_authenticated(transaction.status, is_password_enough=True)
+        _require_authenticated(transaction.status, is_password_sufficient=True)
         login = await _build_login(engine, config, transaction, username, password)
     require_same_policies(token, login.token)
     return Response(login=login)
@@ -91,9 +91,9 @@ def _count_login(engine: OktaEngine) -> Iterator[None]:
         engine.logins_in_flight -= 1
 
 
-def _require_authenticated(status: str, *, is_password_enough: bool) -> None:
+def _require_authenticated(status: str, *, is_password_sufficient: bool) -> None:
     """Raise BadRequest for any other state. A locked or expired account gets the same error as a wrong password."""
-    if status in _AUTHENTICATED or (is_password_enough and status in _NEEDS_FACTOR):
+    if status in _AUTHENTICATED or (is_password_sufficient and status in _NEEDS_FACTOR):
         return
     if status.startswith("MFA_ENROLL"):
         raise BadRequest(f"{AUTHENTICATION_FAILED}: you must complete MFA enrollment to continue")
@@ -154,9 +154,9 @@ async def _build_login(
     ]
     users = [USERS.get(engine.view, key) or User() for key in user_keys]
     groups = list(dict.fromkeys([*okta_groups, *(group for user in users for group in user.groups)]))
-    mapped = {key: policies for key in map(build_group_key, groups) if (policies := GROUPS.get(engine.view, key))}
+    mappings = {key: policies for key in map(build_group_key, groups) if (policies := GROUPS.get(engine.view, key))}
     policies = sanitize_policies(
-        name for names in (*mapped.values(), *(user.policies for user in users)) for name in names
+        name for names in (*mappings.values(), *(user.policies for user in users)) for name in names
     )
     return Login(
         alias=lower_case(full_name),
@@ -166,7 +166,7 @@ async def _build_login(
         metadata={"username": username, "policies": ",".join(policies)},
         internal={"password": password},  # a renewal authenticates with Okta again
         token=config.token.adding(policies),
-        records=(CONFIG.folder, *(USERS.folder + key for key in user_keys), *(GROUPS.folder + key for key in mapped)),
+        records=(CONFIG.folder, *(USERS.folder + key for key in user_keys), *(GROUPS.folder + key for key in mappings)),
     )
 
 

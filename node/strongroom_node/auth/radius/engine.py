@@ -53,9 +53,9 @@ USERS: Final = Records("user/", tuple[str, ...], key=build_user_key, name_of=unq
 
 
 class RADIUSEngine(Engine):
-    """A radius mount. `waiting` counts the logins in flight."""
+    """A radius mount."""
 
-    waiting = 0
+    logins_in_flight = 0
 
     def get_config(self) -> Config | None:
         """Return the configuration, or None if the mount is not configured."""
@@ -67,5 +67,5 @@ class RADIUSEngine(Engine):
         return (
             None
             if None in user_records
-            else tuple(dict.fromkeys(policy for each in user_records for policy in each or ()))
+            else tuple(dict.fromkeys(policy for policies in user_records for policy in policies or ()))
         )

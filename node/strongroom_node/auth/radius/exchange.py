@@ -30,10 +30,10 @@ class RADIUSTimeout(Exception):
 
 
 class _ResponseProtocol(asyncio.DatagramProtocol):
-    """A protocol that waits for one authentic response. `refusal` records why others were rejected."""
+    """A protocol that waits for one authentic response. `rejection_reason` records why others were rejected."""
 
-    def __init__(self, question: AuthPacket) -> None:
-        self._request = question
+    def __init__(self, request: AuthPacket) -> None:
+        self._request = request
         self.rejection_reason = ""
         self.is_accepted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 

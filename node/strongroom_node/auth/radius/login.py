@@ -65,9 +65,9 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
     Raises CredentialsInvalid, BadRequest if the server does not respond, or Unavailable if too many logins are waiting.
     """
     config = _require_config(engine)
-    if engine.waiting >= LOGINS_IN_FLIGHT_MAX:
+    if engine.logins_in_flight >= LOGINS_IN_FLIGHT_MAX:
         raise Unavailable("too many logins are waiting for the server; try again later")
-    engine.waiting += 1
+    engine.logins_in_flight += 1
     try:
         if not is_plain(username) or not await is_password_accepted(config, username, password):
             raise CredentialsInvalid("access denied by the authentication server")
@@ -75,7 +75,7 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
         _log.warning("no response from the radius server", host=config.host, reason=str(error))
         raise BadRequest("the authentication server did not respond") from None
     finally:
-        engine.waiting -= 1
+        engine.logins_in_flight -= 1
     return _require_config(engine)  # reread, because it may have changed during the request
 
 

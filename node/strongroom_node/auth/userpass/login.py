@@ -41,10 +41,10 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
 
 async def _authenticate_user(engine: UserpassEngine, name: str, password: str) -> User:
     """Return the user if the password is correct. Otherwise raise CredentialsInvalid."""
-    user, compared = engine.get_user(name), b""
-    while user is None or user.password_hash != compared:
-        compared = b"" if user is None else user.password_hash
-        if not await engine.system.run_blocking(is_password_correct, password, compared or None):
+    user, checked_hash = engine.get_user(name), b""
+    while user is None or user.password_hash != checked_hash:
+        checked_hash = b"" if user is None else user.password_hash
+        if not await engine.system.run_blocking(is_password_correct, password, checked_hash or None):
             raise CredentialsInvalid("invalid username or password")
         user = engine.get_user(name)  # the user may have been deleted or changed during hashing
     return user

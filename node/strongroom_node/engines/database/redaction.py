@@ -12,8 +12,8 @@ _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 
 
-def redact_message(message: str, written: str, public_values: Collection[str], secrets: Collection[str]) -> str:
-    """Redact secrets, and every quoted word that is neither in `written` nor in `public_values`.
+def redact_message(message: str, written: str, safe_words: Collection[str], secrets: Collection[str]) -> str:
+    """Redact secrets, and every quoted word that is neither in `written` nor in `safe_words`.
 
     `written` is the operator's statement text, and `secrets` are the substituted values.
     """
@@ -30,7 +30,7 @@ def redact_message(message: str, written: str, public_values: Collection[str], s
     def redact_quoted(match: re.Match[str]) -> str:
         word = match[1] if match[1] is not None else match[2]
         quote = match[0][0]
-        return match[0] if word in public_values or word in written or REDACTED in word else f"{quote}{REDACTED}{quote}"
+        return match[0] if word in safe_words or word in written or REDACTED in word else f"{quote}{REDACTED}{quote}"
 
     return _QUOTED.sub(redact_quoted, message)[:CHARACTERS_MAX]
 

@@ -19,7 +19,7 @@ def build_token_response(token: str, expires_at: float, now: float) -> Response:
 
 
 def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
-    """Declare a path that issues tokens for the records listed at `folder`."""
+    """Declare a path that issues tokens for the records listed at `prefix`."""
     return Path(
         pattern,
         fields={"name": Text(f"Name of the {prefix.replace('-', ' ')}.", of=prefix)},

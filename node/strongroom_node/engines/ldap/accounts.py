@@ -107,11 +107,11 @@ class AccountRotation:
     dn: str
     store_step: StorePasswords
     is_root: bool = False
-    ends_previous_password: bool = False
-    """Whether to end the hour in which Active Directory accepts the previous password, by an extra change."""
+    expires_previous_password: bool = False
+    """Whether to cut short the hour in which Active Directory accepts the previous password, by an extra change."""
     is_resumed: bool = False
     was_set: bool = False
-    refusal: str = ""
+    rejection: str = ""
 
     async def run(self, passwords: Passwords) -> None:
         """Rotate the password, or resume a rotation. Raises BadRequest if the directory rejects it."""
@@ -119,7 +119,7 @@ class AccountRotation:
         try:
             await rotate(passwords, self, self.engine.system.now)
         except RotationRefused:
-            raise BadRequest(self.refusal) from None
+            raise BadRequest(self.rejection) from None
 
     def make_password(self) -> str:
         """Generate a password by the mount's policy."""
@@ -132,7 +132,7 @@ class AccountRotation:
     async def set_password(self, _username: str, password: str) -> None:
         """Change the password as the bind account."""
         try:
-            if self.ends_previous_password and self.engine.get_config().schema == "ad":
+            if self.expires_previous_password and self.engine.get_config().schema == "ad":
                 await self._change_password(self.make_password())
                 self.is_resumed = False  # whatever an earlier attempt set has been replaced
             await self._change_password(password)
@@ -143,7 +143,7 @@ class AccountRotation:
             if not (self.is_resumed and await self._is_accepted(password)):
                 if self.is_resumed and self.is_root:  # a replica may lack it, and nothing could reset a lost one
                     await self.engine.store_fallback_password(password)
-                self.refusal = error.messages[0]
+                self.rejection = error.messages[0]
                 raise PasswordRefused from None
         self.was_set = True
 
@@ -152,7 +152,7 @@ class AccountRotation:
         if not self.was_set:
             raise PasswordRefused  # set it again
         if self.is_root and not await self._is_accepted(password):
-            self.refusal = (
+            self.rejection = (
                 f"the password of {username} was changed, but the directory rejects a bind with it; "
                 "the old and the new one are both stored until a retry succeeds"
             )

@@ -69,22 +69,22 @@ async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: b
     for username in names:
         if username not in accounts:
             raise BadRequest(f'"{username}" is not an account of this set')
-    is_anyone_allowed = is_forced or library.disable_check_in_enforcement
-    returned: dict[str, CheckOut] = {}
+    is_any_caller_allowed = is_forced or library.disable_check_in_enforcement
+    checked_in: dict[str, CheckOut] = {}
     for username in names or accounts:
         check_out = accounts[username].check_out
-        if check_out is not None and (is_anyone_allowed or _is_borrower(request, check_out)):
-            returned[username] = check_out
+        if check_out is not None and (is_any_caller_allowed or _is_borrower(request, check_out)):
+            checked_in[username] = check_out
         elif check_out is not None and names:
             raise BadRequest(f"\"{username}\" can't be checked in because it wasn't checked out by the caller")
-    if len(returned) > 1 and not names:
+    if len(checked_in) > 1 and not names:
         raise BadRequest(
             'when multiple service accounts are checked out, the "service_account_names" to check in must be provided'
         )
-    for username, check_out in returned.items():
+    for username, check_out in checked_in.items():
         engine.system.connection().require()
         await rotate_account(engine, hash_name(username), check_out_id=check_out.id)
-    return Response(data={"check_ins": list(returned)})
+    return Response(data={"check_ins": list(checked_in)})
 
 
 async def _read_status(engine: LDAPSecretsEngine, request: Request) -> Response | None:

@@ -66,7 +66,7 @@ _SETTINGS_FIELDS: Final[dict[str, Field]] = {
     **{name: field for name, field in settings.FIELDS.items() if "tls" in name},
     **{name: settings.FIELDS[name] for name in ("certificate", "dereference_aliases")},
 }
-_OWN_FIELDS: Final[dict[str, Field]] = {
+_ENGINE_FIELDS: Final[dict[str, Field]] = {
     "schema": Text("Kind of directory: openldap, ad or racf.", common=True, ignores_null=True),
     "credential_type": Text("For racf: password or phrase."),
     "password_policy": Text("Password policy for all generated passwords."),
@@ -90,7 +90,7 @@ _PLACEHOLDER_FIELDS: Final[dict[str, Field]] = {
 
 
 def _describe_config(config: Config) -> dict[str, Any]:
-    data = config.settings.describe() | {name: getattr(config, name) for name in _OWN_FIELDS}
+    data = config.settings.describe() | {name: getattr(config, name) for name in _ENGINE_FIELDS}
     data |= {"enable_samaccountname_login": False, "rotation_policy": ""}
     del data["use_pre111_group_cn_behavior"]
     if not config.length:
@@ -147,11 +147,14 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
         return config, ""
     written_password = config.passwords.given.password
     if is_same_account:
-        unchanged = replace(config, passwords=before.passwords, fallback_password=before.fallback_password)
+        with_stored_passwords = replace(config, passwords=before.passwords, fallback_password=before.fallback_password)
         if not await is_bind_accepted(config, config.bind_name, written_password):
-            return unchanged, "the directory rejects the provided bindpass, so the rotated password stays in use"
+            return (
+                with_stored_passwords,
+                "the directory rejects the provided bindpass, so the rotated password stays in use",
+            )
         if await is_bind_accepted(config, config.bind_name, before.passwords.given.password, before.passwords.next):
-            return replace(unchanged, fallback_password=written_password), _BOTH_ACCEPTED
+            return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED
     # Another `binddn` may be another name of the same account, and a replica may not have the rotated password yet.
     return replace(config, fallback_password=before.passwords.next or before.passwords.given.password), ""
 
@@ -186,8 +189,8 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
                 raise Unavailable("the configuration was modified concurrently")
             CONFIG.put(tx, "", before, config)
             if before is None or (before.passwords, before.rotation_times) != (config.passwords, config.rotation_times):
-                at = config.rotation_times.compute_after_step(config.passwords, now)
-                engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, at)
+                next_rotation = config.rotation_times.compute_after_step(config.passwords, now)
+                engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, next_rotation)
         await tx.commit()
     await engine.system.retry_removals()
     warning = "; ".join(filter(None, (warning, check_password_policy(engine.system, config.password_policy))))
@@ -201,7 +204,7 @@ async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | No
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**_SETTINGS_FIELDS, **_OWN_FIELDS, **_PLACEHOLDER_FIELDS},
+    fields={**_SETTINGS_FIELDS, **_ENGINE_FIELDS, **_PLACEHOLDER_FIELDS},
     describe=_describe_config,
     write=_write,
     delete=_delete,

@@ -104,12 +104,12 @@ class LDAPSecretsEngine(Engine):
         if self._directory is not None:
             self._directory.close()
 
-    async def _bind_as_root(self, connection: Connection, opened_with: Config) -> None:
-        config = self._get_config_for_servers(opened_with)
+    async def _bind_as_root(self, connection: Connection, connection_config: Config) -> None:
+        config = self._get_config_for_servers(connection_config)
         try:
             password = await _bind(connection, config.bind_name, config.bind_passwords)
         except SystemRejected:
-            latest = self._get_config_for_servers(opened_with)
+            latest = self._get_config_for_servers(connection_config)
             if latest.passwords == config.passwords:
                 raise
             await _bind(connection, latest.bind_name, latest.bind_passwords)  # a root rotation overtook the bind
@@ -124,10 +124,10 @@ class LDAPSecretsEngine(Engine):
                 CONFIG.put(tx, "", config, config.with_swapped_passwords(self.system.now()))
         await tx.commit()
 
-    def _get_config_for_servers(self, opened_with: Config) -> Config:
+    def _get_config_for_servers(self, connection_config: Config) -> Config:
         """Return the latest configuration, unless its password could reach a server that it no longer lists."""
         latest = self.get_config()
-        return latest if opened_with.servers <= latest.servers else opened_with
+        return latest if connection_config.servers <= latest.servers else connection_config
 
     def _get_directory(self, config: Config) -> Directory:
         settings = _limit_timeouts(config.settings)

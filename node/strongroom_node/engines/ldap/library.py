@@ -18,7 +18,7 @@ from strongroom_node.engines.ldap.records import (
     LibraryAccount,
     LibrarySet,
     hash_name,
-    with_folders,
+    with_nested_listing,
 )
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList
@@ -50,7 +50,7 @@ async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: s
         if check_out_id or account.needs_rotation:
             dn = await find_managed_account(engine, account.passwords.given.username)
             store = partial(SCHEDULER.store_step, engine, key, is_task=is_task)
-            await AccountRotation(engine, dn, store, ends_previous_password=True).run(account.passwords)
+            await AccountRotation(engine, dn, store, expires_previous_password=True).run(account.passwords)
 
 
 def update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
@@ -132,7 +132,7 @@ async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | Non
 
 ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(rotate_account, is_task=True)))
 
-PATHS = with_folders(
+PATHS = with_nested_listing(
     SETS,
     SETS.paths(
         "library/{name+}",

@@ -176,7 +176,7 @@ def hash_name(name: str) -> str:
 
 
 def validate_nested_name(name: str) -> str:
-    """Return a name that may have folders, such as `team/app`. Raises UnsupportedPath if it is invalid."""
+    """Return a name that may have several segments, such as `team/app`. Raises UnsupportedPath if it is invalid."""
     if len(name) > NAME_CHARACTERS_MAX or not all(map(is_name, name.split("/"))):
         raise UnsupportedPath
     return name
@@ -205,12 +205,14 @@ ACCOUNTS: Final[Records[LibraryAccount]] = Records("account/", LibraryAccount, o
 """Keyed by `hash_name` of the account's name."""
 
 
-def with_folders(records: Records[Any], paths: tuple[Path, ...]) -> tuple[Path, ...]:
-    """Return the result of `Records.paths`, extended so that a LIST of a name returns that folder's contents."""
-    top, item = paths
-    return top, dataclasses.replace(item, fields={**item.fields, **PAGE_FIELDS}, list=partial(_list_folder, records))
+def with_nested_listing(records: Records[Any], paths: tuple[Path, ...]) -> tuple[Path, ...]:
+    """Return the result of `Records.paths`, extended so that a LIST of a name returns the names below it."""
+    list_path, item_path = paths
+    return list_path, dataclasses.replace(
+        item_path, fields={**item_path.fields, **PAGE_FIELDS}, list=partial(_list_prefix, records)
+    )
 
 
-async def _list_folder(records: Records[Any], engine: Any, request: Request) -> Response | None:
+async def _list_prefix(records: Records[Any], engine: Any, request: Request) -> Response | None:
     prefix = f"{records.folder}{records.key(request)}/"
     return listing(engine.view.list_page(prefix, *request.page))

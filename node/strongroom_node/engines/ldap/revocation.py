@@ -83,10 +83,10 @@ async def undo_creation(
     password: str = "",
 ) -> None:
     """Apply every record of a deletion or rollback, even after a rejection. Raises BadRequest with all rejections."""
-    foreign = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
+    foreign_dns = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
     errors: list[str] = []
     for record in records:
-        if foreign.isdisjoint(_list_mentioned_dns(record)):
+        if foreign_dns.isdisjoint(_list_mentioned_dns(record)):
             try:
                 await _apply_at_current_dns(engine, record, ids, password)
             except BadRequest as error:
@@ -100,53 +100,56 @@ async def _apply_at_current_dns(engine: LDAPSecretsEngine, record: ChangeRecord,
         await _apply_idempotently(engine, record, password)
         return
     dns = [record.dn, *_list_deleted_values(record)]
-    moves = await _find_moves(engine, dns, ids)
-    is_applied = await _apply_idempotently(engine, _follow_moves(record, moves), password)
-    if not is_applied and not (await _find_moves(engine, dns, ids)).items() <= moves.items():
+    new_dns = await _find_moves(engine, dns, ids)
+    is_applied = await _apply_idempotently(engine, _follow_moves(record, new_dns), password)
+    if not is_applied and not (await _find_moves(engine, dns, ids)).items() <= new_dns.items():
         raise BadRequest(f'"{record.dn}" or one of its members was moved during the revocation')
 
 
 async def _find_moves(engine: LDAPSecretsEngine, dns: Iterable[str], ids: EntryIDs) -> dict[str, str]:
     """Return the new DNs of those entries that were moved or renamed, by their old DNs. Raises ChangeRejected."""
-    tracked = {dn: ids[normalize_dn(dn)] for dn in dns if normalize_dn(dn) in ids}
+    tracked_ids = {dn: ids[normalize_dn(dn)] for dn in dns if normalize_dn(dn) in ids}
 
     async def find(connection: Connection) -> dict[str, str]:
-        return {dn: new_dn for dn in tracked if (new_dn := await find_moved_entry(connection, dn, tracked[dn]))}
+        return {dn: new_dn for dn in tracked_ids if (new_dn := await find_moved_entry(connection, dn, tracked_ids[dn]))}
 
     try:
-        return await engine.call("search", find) if tracked else {}
+        return await engine.call("search", find) if tracked_ids else {}
     except DirectoryErrorResult as error:
-        raise ChangeRejected(f'search for the current DN of "{next(iter(tracked))}"', error) from None
+        raise ChangeRejected(f'search for the current DN of "{next(iter(tracked_ids))}"', error) from None
 
 
-def _follow_moves(record: ModifyRecord | DeleteRecord, moves: Mapping[str, str]) -> ChangeRecord:
+def _follow_moves(record: ModifyRecord | DeleteRecord, new_dns: Mapping[str, str]) -> ChangeRecord:
     """Return the record for the entries' new DNs.
 
     A moved member is deleted under both DNs: Active Directory updates the value, and plain OpenLDAP does not.
     """
-    dn = moves.get(record.dn, record.dn)
+    dn = new_dns.get(record.dn, record.dn)
     if isinstance(record, DeleteRecord):
         return DeleteRecord(dn)
-    new_values = {old.encode(): new.encode() for old, new in moves.items()}
+    new_values = {old_dn.encode(): new_dn.encode() for old_dn, new_dn in new_dns.items()}
     modifications = (
-        replace(each, values=(*each.values, *(new_values[value] for value in each.values if value in new_values)))
-        if each.operation is ModifyOperation.DELETE
-        else each
-        for each in record.modifications
+        replace(
+            modification,
+            values=(*modification.values, *(new_values[value] for value in modification.values if value in new_values)),
+        )
+        if modification.operation is ModifyOperation.DELETE
+        else modification
+        for modification in record.modifications
     )
     return ModifyRecord(dn, tuple(modifications))
 
 
 def _list_deleted_values(record: ChangeRecord) -> list[str]:
     modifications = record.modifications if isinstance(record, ModifyRecord) else ()
-    deletions = (each for each in modifications if each.operation is ModifyOperation.DELETE)
-    return [value.decode(errors="replace") for each in deletions for value in each.values]
+    deletions = (modification for modification in modifications if modification.operation is ModifyOperation.DELETE)
+    return [value.decode(errors="replace") for modification in deletions for value in modification.values]
 
 
 def _list_mentioned_dns(record: ChangeRecord) -> list[str]:
     """Return a record's DN and its modified values, which may be the DNs of group members."""
     modifications = record.modifications if isinstance(record, ModifyRecord) else ()
-    values = (value.decode(errors="replace") for each in modifications for value in each.values)
+    values = (value.decode(errors="replace") for modification in modifications for value in modification.values)
     return [normalize_dn(text) for text in (record.dn, *values)]
 
 
@@ -157,14 +160,14 @@ async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, p
     except ChangeRejected as error:
         code = error.result.code
         # Active Directory is "unwilling" to remove a member that is not in the group.
-        is_unwilling = code == ResultCode.UNWILLING_TO_PERFORM
-        if code not in _ALREADY_IN_EFFECT and not is_unwilling:
+        is_unwilling_to_perform = code == ResultCode.UNWILLING_TO_PERFORM
+        if code not in _ALREADY_IN_EFFECT and not is_unwilling_to_perform:
             raise
         parts = _split_modifications(record.modifications) if isinstance(record, ModifyRecord) else []
         if len(parts) > 1:  # one value that is already gone fails the whole request, and the others would stay
             for part in parts:
                 await _apply_idempotently(engine, ModifyRecord(record.dn, (part,)), password)
-        elif is_unwilling and not (parts and await _is_value_deleted(engine, record.dn, parts[0])):
+        elif is_unwilling_to_perform and not (parts and await _is_value_deleted(engine, record.dn, parts[0])):
             raise
         return False
     return True
@@ -185,9 +188,11 @@ async def _is_value_deleted(engine: LDAPSecretsEngine, dn: str, modification: Mo
 def _split_modifications(modifications: Sequence[Modification]) -> list[Modification]:
     """Return equivalent modifications that each add or delete at most one value."""
     parts: list[Modification] = []
-    for each in modifications:
-        if each.values and each.operation in {ModifyOperation.ADD, ModifyOperation.DELETE}:
-            parts += [Modification(each.operation, each.attribute, (value,)) for value in each.values]
+    for modification in modifications:
+        if modification.values and modification.operation in {ModifyOperation.ADD, ModifyOperation.DELETE}:
+            parts += [
+                Modification(modification.operation, modification.attribute, (value,)) for value in modification.values
+            ]
         else:
-            parts.append(each)
+            parts.append(modification)
     return parts

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
-from strongroom_node.engines.ldap.records import ROLES, Role, with_folders
+from strongroom_node.engines.ldap.records import ROLES, Role, with_nested_listing
 from strongroom_node.engines.ldap.templates import LDIF_CHARACTERS_MAX, build_values, generate_username, plan_account
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Name, Text
@@ -56,7 +56,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     return None
 
 
-PATHS = with_folders(
+PATHS = with_nested_listing(
     ROLES,
     ROLES.paths(
         "role/{name+}",

@@ -12,7 +12,7 @@ from strongroom_node.engines.ldap.accounts import (
     find_managed_account,
 )
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
-from strongroom_node.engines.ldap.records import STATIC_ROLES, StaticRole, with_folders
+from strongroom_node.engines.ldap.records import STATIC_ROLES, StaticRole, with_nested_listing
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Name, Text, Unsupported
 from strongroom_node.sdk.ldap.entries import normalize_dn
@@ -124,7 +124,7 @@ def _describe_role(role: StaticRole) -> dict[str, Any]:
 ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate, is_task=True)))
 
 _NAME: Final = {"name": Name("Name of the static role.", of="static-role")}
-_SHOWN_FIELDS: Final = {
+_RESPONSE_FIELDS: Final = {
     "username": Text(
         "Name of the account, as in `userattr`.", common=True, ignores_null=True, max_length=ACCOUNT_NAME_CHARACTERS_MAX
     ),
@@ -140,13 +140,13 @@ _SHOWN_FIELDS: Final = {
 _LAST_ROTATION: Final = {"last_vault_rotation": Text("When the password was last rotated.")}
 
 PATHS = (
-    *with_folders(
+    *with_nested_listing(
         STATIC_ROLES,
         STATIC_ROLES.paths(
             "static-role/{name+}",
             fields={
                 "name": Name("Name of the role."),
-                **_SHOWN_FIELDS,
+                **_RESPONSE_FIELDS,
                 "skip_import_rotation": Bool(
                     "Whether a new role leaves the password unchanged until its first rotation."
                 ),
@@ -173,7 +173,7 @@ PATHS = (
         read=_read_credentials,
         record=STATIC_ROLES.locate,
         response_fields={
-            **_SHOWN_FIELDS,
+            **_RESPONSE_FIELDS,
             **_LAST_ROTATION,
             "password": Text("Current password.", secret=True),
             "last_password": Text("Password before the last rotation.", secret=True),

@@ -22,37 +22,37 @@ class BatchScheduler:
 
     def __init__(self) -> None:
         """Start with an empty queue."""
-        self._waiting: list[tuple[asyncio.Future[Any], Steps[Any]]] = []
+        self._queue: list[tuple[asyncio.Future[Any], Steps[Any]]] = []
 
     def run_steps(self, steps: Steps[T]) -> asyncio.Future[T]:
         """Schedule `steps` in lockstep with other requests, and return a future for the result or exception."""
         loop = asyncio.get_running_loop()
-        if not self._waiting:
+        if not self._queue:
             loop.call_soon(self._run_batch)
-        done: asyncio.Future[T] = loop.create_future()
-        self._waiting.append((done, steps))
-        return done
+        future: asyncio.Future[T] = loop.create_future()
+        self._queue.append((future, steps))
+        return future
 
     def run(self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
         """Schedule a function call as a job with one step."""
         return self.run_steps(wrap_as_job(work, *args))
 
     def _run_batch(self) -> None:
-        now, self._waiting = self._waiting[:BATCH_JOBS_MAX], self._waiting[BATCH_JOBS_MAX:]
-        if self._waiting:
+        ready_jobs, self._queue = self._queue[:BATCH_JOBS_MAX], self._queue[BATCH_JOBS_MAX:]
+        if self._queue:
             asyncio.get_running_loop().call_soon(self._run_batch)
-        now = [each for each in now if not each[0].cancelled()]
-        while now:
-            going, now = now, []
-            for each in going:
+        ready_jobs = [job for job in ready_jobs if not job[0].cancelled()]
+        while ready_jobs:
+            current_jobs, ready_jobs = ready_jobs, []
+            for job in current_jobs:
                 try:
-                    next(each[1])
+                    next(job[1])
                 except StopIteration as end:
-                    each[0].set_result(end.value)
+                    job[0].set_result(end.value)
                 except BaseException as error:  # noqa: BLE001  -- passed to the caller, including library panics
-                    each[0].set_exception(error)
+                    job[0].set_exception(error)
                 else:
-                    now.append(each)
+                    ready_jobs.append(job)
 
 
 def wrap_as_job(work: Callable[..., T], *args: Any) -> Steps[T]:

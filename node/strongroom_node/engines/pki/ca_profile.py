@@ -85,13 +85,13 @@ def build_ca_role(request: Request) -> Role:
 
 def list_ca_warnings(request: Request, role: Role, allowed: ApprovedRequest) -> list[str]:
     """Return the warnings that every request for a CA certificate can cause."""
-    ineffective = [
+    uri_warnings = [
         f'{field} takes domains, not URIs: "{text[:200]}" matches no name'
         for field in ("permitted_uri_domains", "excluded_uri_domains")
         for text in request.get(field, ())
         if "/" in text or ":" in text
     ]
-    return [*allowed.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *ineffective[:1]]
+    return [*allowed.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *uri_warnings[:1]]
 
 
 def choose_path_length(request: Request, issuer_limit: int | None = None, csr: CSR | None = None) -> int | None:

@@ -86,7 +86,7 @@ def parse_certificate_request(
         common_name=common_name,
         serial_number=serial_number,
         names=names.names,
-        others=(*(fields.get("other_sans") or ()), *names.others),
+        other_sans=(*(fields.get("other_sans") or ()), *names.other_sans),
         addresses=names.addresses,
         uris=names.uris,
         user_ids=tuple(user_ids),
@@ -111,7 +111,7 @@ def extract_csr_sans(csr: CSR) -> CertificateRequest:
     """Return the SANs of a CSR by type. Raises BadRequest if there are too many, or one is empty or malformed."""
     if len(csr.alternative_names) > NAMES_MAX:
         raise BadRequest(f"a certificate can have at most {NAMES_MAX} names")
-    names, addresses, uris, others, unsupported = [], [], [], [], []
+    names, addresses, uris, other_sans, unsupported = [], [], [], [], []
     for tag, content in csr.alternative_names:
         if tag in {DNS, EMAIL}:
             name = content.decode()
@@ -124,14 +124,14 @@ def extract_csr_sans(csr: CSR) -> CertificateRequest:
         elif tag == URI:
             uris.append(content.decode())
         elif tag == OTHER_NAME and (text := _decode_other_name(content)):
-            others.append(text)
+            other_sans.append(text)
         else:
             unsupported.append(_UNSUPPORTED_TYPES.get(tag, "unknown"))
     return CertificateRequest(
         names=tuple(names),
         addresses=tuple(addresses),
         uris=tuple(uris),
-        others=tuple(others),
+        other_sans=tuple(other_sans),
         unsupported=tuple(dict.fromkeys(unsupported)),
         source="CSR",
     )
@@ -157,7 +157,7 @@ def expand_role_templates(engine: PKIEngine, request: Request, role: Role) -> Ro
     if not (role.allowed_domains_template or role.allowed_uri_sans_template):
         return role
     entity = "" if request.auth is None else request.auth.entity_id
-    refused = "" if role.allow_globs_in_identity_templates else _GLOB
+    forbidden_characters = "" if role.allow_globs_in_identity_templates else _GLOB
     changes = {}
     for field, is_templated in (
         ("allowed_domains", role.allowed_domains_template),
@@ -165,7 +165,9 @@ def expand_role_templates(engine: PKIEngine, request: Request, role: Role) -> Ro
     ):
         if is_templated:
             texts = (
-                engine.system.fill_template(text, entity, refused) if "{{" in text or "}}" in text else text
+                engine.system.fill_template(text, entity, forbidden_characters)
+                if "{{" in text or "}}" in text
+                else text
                 for text in getattr(role, field)
             )
             changes[field] = tuple(text for text in texts if text)

@@ -54,6 +54,6 @@ def _rank_issuer(certificate: ParsedCertificate) -> tuple[bool, float]:
 
 def _follow_parents(name: str, parents: Mapping[str, str | None]) -> tuple[str, ...]:
     chain = [name]
-    while len(chain) < CHAIN_LENGTH_MAX and (above := parents.get(chain[-1])) is not None and above not in chain:
-        chain.append(above)
+    while len(chain) < CHAIN_LENGTH_MAX and (parent := parents.get(chain[-1])) is not None and parent not in chain:
+        chain.append(parent)
     return tuple(chain)

@@ -28,22 +28,26 @@ class FileVersion(NamedTuple):
     """The version of a file, and when this node first saw that version, in Unix seconds."""
 
     version: object
-    since: int
+    first_seen_at: int
 
 
 def build_conditional_response(
-    engine: PKIEngine, request: Request, version: object, make: Callable[[], EncodedResponse | Stream]
+    engine: PKIEngine, request: Request, version: object, build: Callable[[], EncodedResponse | Stream]
 ) -> Response:
-    """Return the file that `make` builds, or 304 if the client's copy is current. Equal versions mean equal content."""
-    now, seen = engine.now(), engine.files.get(request.relative)
-    if seen is None or seen.version != version:
+    """Return the file from `build`, or 304 if the client's copy is current. Equal versions mean equal content."""
+    now, file_version = engine.now(), engine.files.get(request.relative)
+    if file_version is None or file_version.version != version:
         if len(engine.files) >= CACHE_ENTRIES_MAX:
             engine.files.clear()
-        seen = engine.files[request.relative] = FileVersion(version, now)
-    headers = {HEADER: formatdate(seen.since, usegmt=True)} if now - seen.since >= STABLE_AFTER_SECONDS else {}
-    if headers and _has_current_copy(request, seen.since):
+        file_version = engine.files[request.relative] = FileVersion(version, now)
+    headers = (
+        {HEADER: formatdate(file_version.first_seen_at, usegmt=True)}
+        if now - file_version.first_seen_at >= STABLE_AFTER_SECONDS
+        else {}
+    )
+    if headers and _has_current_copy(request, file_version.first_seen_at):
         return Response(raw=EncodedResponse(304, content_type=""), headers=headers)
-    body = make()
+    body = build()
     if isinstance(body, Stream):
         return Response(stream=body, headers=headers)
     return Response(raw=body, headers=headers)

@@ -56,7 +56,7 @@ class RevocationSigner(NamedTuple):
     """The signer of a CA's CRLs or OCSP responses, and its signature options."""
 
     signer: CASigner
-    way: RSASignatureOptions
+    signature_options: RSASignatureOptions
 
 
 def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLHead | None:
@@ -82,10 +82,10 @@ async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
         return delta
     cached = engine.empty_deltas.get(ca_id)
     if cached is None or cached[0] != head:
-        lister = find_revocation_signer(engine, ca_id)
-        if lister is None:
+        revocation_signer = find_revocation_signer(engine, ca_id)
+        if revocation_signer is None:
             return None
-        cached = engine.empty_deltas[ca_id] = head, await _sign_empty_delta(engine, lister, head)
+        cached = engine.empty_deltas[ca_id] = head, await _sign_empty_delta(engine, revocation_signer, head)
     return cached[1]
 
 
@@ -101,11 +101,11 @@ def put_pending_entry(tx: Transaction, ca_id: str, not_after: int, serial: str, 
 
 def iter_crl_chunks(engine: PKIEngine, ca_id: str, head: CRLHead) -> Iterable[bytes]:
     """Yield the bytes of a CRL, part by part."""
-    yield head.opening
+    yield head.header
     if not head.is_disabled:
         for key, size in head.parts:
             yield _read_part(engine, ca_id, key)[:size]
-    yield head.closing
+    yield head.trailer
 
 
 def _read_part(engine: PKIEngine, ca_id: str, key: str) -> bytes:
@@ -149,49 +149,62 @@ async def publish_missing_crls(engine: PKIEngine) -> None:
 
 async def publish_if_pending(engine: PKIEngine, ca_id: str, key: str) -> None:
     """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
-    async with engine.publishing:
+    async with engine.publish_lock:
         if engine.view.index_of(key):
             await publish_crl(engine, ca_id)
 
 
 async def publish_crl(engine: PKIEngine, ca_id: str) -> None:
     """Rebuild a CA's complete CRL and reset its delta CRL. Raise BadRequest if no issuer may sign it."""
-    lister = find_revocation_signer(engine, ca_id)
-    if lister is None:
+    revocation_signer = find_revocation_signer(engine, ca_id)
+    if revocation_signer is None:
         raise BadRequest(f"{NO_SIGNER}: {ca_id}")
     conflicts = 0
-    while not (is_complete := await _try_rebuild_crl(engine, ca_id, lister)):
+    while not (is_complete := await _try_rebuild_crl(engine, ca_id, revocation_signer)):
         conflicts += is_complete is None
         if conflicts == _CONFLICTS_MAX:
             raise Unavailable("the CRL rebuild repeatedly conflicted with concurrent rebuilds; try again later")
 
 
-async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, lister: RevocationSigner) -> bool | None:
+async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: RevocationSigner) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
     prefix, config, now = f"{CRLS}{ca_id}/", engine.get_crl_config(), engine.now()
     before = load_crl_head(engine, ca_id)
-    waiting = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
-    selected = _select_first_weeks(waiting)
+    pending_names = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
+    selected = _select_first_weeks(pending_names)
     changed, sizes = _append_entries(engine, ca_id, before, selected)
-    over = _find_expired_weeks(before) - {name.partition("/")[0] for name in selected}
-    parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
+    expired_weeks = _find_expired_weeks(before) - {name.partition("/")[0] for name in selected}
+    parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
     number = _compute_next_crl_number(engine, ca_id, before)
     next_update = now + int(parse_duration(config.expiry))
-    frame = await engine.run(lister.signer.private, build_frame, lister.signer, lister.way, number, (now, next_update))
+    frame = await engine.run(
+        revocation_signer.signer.private,
+        build_frame,
+        revocation_signer.signer,
+        revocation_signer.signature_options,
+        number,
+        (now, next_update),
+    )
     length = 0 if config.disable else sum(size for _, size in parts)
-    signing = IncrementalSigner(lister.signer, lister.way)
-    signing.update(encode_tbs_prefix(frame, length))
-    for at, (key, size) in enumerate(() if config.disable else parts):
-        signing.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
-        if at % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
+    incremental_signer = IncrementalSigner(revocation_signer.signer, revocation_signer.signature_options)
+    incremental_signer.update(encode_tbs_prefix(frame, length))
+    for index, (key, size) in enumerate(() if config.disable else parts):
+        incremental_signer.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
+        if index % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
-    signing.update(frame.after)
-    signature = await engine.run(lister.signer.private, signing.sign)
+    incremental_signer.update(frame.after)
+    signature = await engine.run(revocation_signer.signer.private, incremental_signer.sign)
     start, end = encode_crl_envelope(frame, length, signature)
     head = CRLHead(
-        number=number, made=now, ends=next_update, opening=start, closing=end, parts=parts, is_disabled=config.disable
+        number=number,
+        this_update=now,
+        next_update=next_update,
+        header=start,
+        trailer=end,
+        parts=parts,
+        is_disabled=config.disable,
     )
-    delta = await _sign_empty_delta(engine, lister, head) if config.enable_delta else None
+    delta = await _sign_empty_delta(engine, revocation_signer, head) if config.enable_delta else None
     with engine.view.transaction() as tx:
         if tx.get_checked(prefix + "head", records.decode_head) != before:
             return None
@@ -207,7 +220,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, lister: RevocationSign
         else:
             tx.delete(prefix + "delta")
     await tx.commit()
-    return len(selected) == len(waiting) < PENDING_ENTRIES_MAX
+    return len(selected) == len(pending_names) < PENDING_ENTRIES_MAX
 
 
 def _select_first_weeks(names: list[str]) -> list[str]:
@@ -231,7 +244,7 @@ def _find_expired_weeks(head: CRLHead | None) -> set[str]:
     if head is None or head.is_disabled:
         return set()
     weeks = {key.partition("/")[0] for key, _ in head.parts}
-    return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= head.made}
+    return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= head.this_update}
 
 
 def _append_entries(
@@ -239,7 +252,7 @@ def _append_entries(
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
-    grown: dict[str, bytearray] = {}
+    changed_parts: dict[str, bytearray] = {}
     last: dict[str, int] = {}
     for key in sizes:
         week, _, number = key.partition("/")
@@ -250,20 +263,20 @@ def _append_entries(
         if sizes.get(key, 0) >= PART_BYTES_MAX:
             last[week] += 1
             key = f"{week}/{last[week]:04x}"
-        if key not in grown:
-            grown[key] = bytearray(_read_part(engine, ca_id, key)[: sizes.get(key, 0)])
-        grown[key] += engine.view.get(f"{CRLS}{ca_id}/new/{name}") or b""
-        sizes[key] = len(grown[key])
-    return {key: bytes(content) for key, content in grown.items()}, sizes
+        if key not in changed_parts:
+            changed_parts[key] = bytearray(_read_part(engine, ca_id, key)[: sizes.get(key, 0)])
+        changed_parts[key] += engine.view.get(f"{CRLS}{ca_id}/new/{name}") or b""
+        sizes[key] = len(changed_parts[key])
+    return {key: bytes(content) for key, content in changed_parts.items()}, sizes
 
 
-def adopt_crl(engine: PKIEngine, ca_id: str, head: CRLHead, listed: Iterable[str]) -> None:
+def adopt_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Iterable[str]) -> None:
     """Store a CRL that another server signed, on a store that nothing else uses.
 
-    `listed` yields the pending keys of its entries. They move to the parts now, because a rebuild takes only
+    `pending_keys` yields the pending keys of its entries. They move to the parts now, because a rebuild takes only
     `PENDING_ENTRIES_MAX` entries, and the first CRLs would lack the others.
     """
-    prefix, keys = f"{CRLS}{ca_id}/", iter(listed)
+    prefix, keys = f"{CRLS}{ca_id}/", iter(pending_keys)
     while batch := list(islice(keys, PENDING_ENTRIES_MAX)):
         changed, sizes = _append_entries(engine, ca_id, head, [key.removeprefix(prefix + "new/") for key in batch])
         head = msgspec.structs.replace(head, parts=tuple(sorted(sizes.items())))
@@ -279,35 +292,39 @@ def adopt_crl(engine: PKIEngine, ca_id: str, head: CRLHead, listed: Iterable[str
 
 async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
     """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
-    async with engine.publishing:  # concurrent delta CRLs would get the same number
+    async with engine.publish_lock:  # concurrent delta CRLs would get the same number
         prefix, now = f"{CRLS}{ca_id}/", engine.now()
-        head, lister = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
+        head, revocation_signer = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
         names = engine.view.walk(prefix + "new", limit=DELTA_ENTRIES_MAX)
-        if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
+        if head is None or revocation_signer is None or len(names) >= DELTA_ENTRIES_MAX:
             await publish_crl(engine, ca_id)
             return
         number = _compute_next_crl_number(engine, ca_id, head)
         entries = tuple(engine.view.get(f"{prefix}new/{name}") or b"" for name in names)
         validity = now, now + int(parse_duration(engine.get_crl_config().expiry))
-        delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)
+        delta = await engine.run(
+            revocation_signer.signer.private, _sign_delta, revocation_signer, head.number, number, validity, entries
+        )
         with engine.view.transaction() as tx:
             if tx.get_checked(prefix + "head", records.decode_head) == head:
                 tx.put(prefix + "delta", records.encode(delta))
         await tx.commit()
 
 
-async def _sign_empty_delta(engine: PKIEngine, lister: RevocationSigner, head: CRLHead) -> DeltaCRL:
+async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSigner, head: CRLHead) -> DeltaCRL:
     """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
-    validity = head.made, head.ends
-    return await engine.run(lister.signer.private, _sign_delta, lister, head.number, head.number, validity, ())
+    validity = head.this_update, head.next_update
+    return await engine.run(
+        revocation_signer.signer.private, _sign_delta, revocation_signer, head.number, head.number, validity, ()
+    )
 
 
 def _sign_delta(
-    lister: RevocationSigner, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]
+    revocation_signer: RevocationSigner, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]
 ) -> DeltaCRL:
-    frame = build_frame(lister.signer, lister.way, number, validity, base)
-    signed = build_crl(lister.signer, lister.way, frame, entries)
-    return DeltaCRL(number=number, made=validity[0], ends=validity[1], list=signed)
+    frame = build_frame(revocation_signer.signer, revocation_signer.signature_options, number, validity, base)
+    signed = build_crl(revocation_signer.signer, revocation_signer.signature_options, frame, entries)
+    return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], list=signed)
 
 
 async def refresh_crls(engine: PKIEngine) -> float:
@@ -323,16 +340,16 @@ async def refresh_crls(engine: PKIEngine) -> float:
         if find_revocation_signer(engine, ca_id) is None:
             continue
         head, delta = load_crl_head(engine, ca_id), load_delta_crl(engine, ca_id)
-        is_by_time = config.auto_rebuild or config.disable
-        lacks_some = not is_by_time and bool(engine.view.walk(f"{CRLS}{ca_id}/new", limit=1))
-        if head is None or lacks_some or head.ends - now < margin:
+        is_scheduled = config.auto_rebuild or config.disable
+        has_pending_entries = not is_scheduled and bool(engine.view.walk(f"{CRLS}{ca_id}/new", limit=1))
+        if head is None or has_pending_entries or head.next_update - now < margin:
             await publish_crl(engine, ca_id)
             due = now
         elif not config.enable_delta:
-            due = min(due, head.ends - margin)
-        elif delta is None or now - delta.made >= parse_duration(config.delta_rebuild_interval):
+            due = min(due, head.next_update - margin)
+        elif delta is None or now - delta.this_update >= parse_duration(config.delta_rebuild_interval):
             await publish_delta_crl(engine, ca_id)
             due = now
         else:
-            due = min(due, head.ends - margin, delta.made + parse_duration(config.delta_rebuild_interval))
+            due = min(due, head.next_update - margin, delta.this_update + parse_duration(config.delta_rebuild_interval))
     return due

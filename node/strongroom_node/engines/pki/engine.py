@@ -80,7 +80,7 @@ class LoadedIssuer:
     def __init__(self, packed: bytes) -> None:
         self.stored: Issuer = records.decode_issuer(packed)
         self.certificate = ParsedCertificate(self.stored.certificate)
-        self.ends = int(self.certificate.not_valid_after_utc.timestamp())
+        self.not_after = int(self.certificate.not_valid_after_utc.timestamp())
         self._hashes: dict[str, tuple[bytes, bytes]] = {}
         self._signer: CASigner | None = None
 
@@ -149,7 +149,7 @@ class PKIEngine(Engine):
     def __init__(self, context: MountContext) -> None:
         """Initialize the caches, and the lock that lets concurrent revocations share one CRL rebuild."""
         super().__init__(context)
-        self.publishing = asyncio.Lock()
+        self.publish_lock = asyncio.Lock()
         self.batch_scheduler = BatchScheduler()
         self.ocsp_cache: dict[bytes, Any] = {}
         """Cached OCSP responses by request, each with the inputs that it was built from."""
@@ -213,7 +213,7 @@ class PKIEngine(Engine):
         default_ttl, max_ttl = int(self.system.default_lease_ttl()), int(self.system.max_lease_ttl())
         if issuer is None:
             return ValidityLimits(default_ttl, max_ttl)
-        return ValidityLimits(default_ttl, max_ttl, issuer.ends, issuer.stored.leaf_not_after_behavior)
+        return ValidityLimits(default_ttl, max_ttl, issuer.not_after, issuer.stored.leaf_not_after_behavior)
 
     def get_mount_urls(self) -> CertificateURLs:
         """Return the mount's URLs, with their templates unexpanded."""

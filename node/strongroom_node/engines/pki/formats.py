@@ -20,11 +20,11 @@ FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def check_format(form: str) -> str:
+def check_format(output_format: str) -> str:
     """Return the format name, or raise BadRequest if it is unknown."""
-    if form not in FORMATS:
+    if output_format not in FORMATS:
         raise BadRequest('the "format" path parameter must be "pem", "der", or "pem_bundle"')
-    return form
+    return output_format
 
 
 def format_chain(engine: PKIEngine, issuer: LoadedIssuer) -> list[str]:
@@ -34,27 +34,33 @@ def format_chain(engine: PKIEngine, issuer: LoadedIssuer) -> list[str]:
 
 def format_certificates(issuers: Sequence[LoadedIssuer], *, without_roots: bool = False) -> list[str]:
     """Return the certificates of the issuers in PEM, optionally without roots."""
-    return [each.pem for each in issuers if not (without_roots and each.certificate.subject == each.certificate.issuer)]
+    return [
+        issuer.pem
+        for issuer in issuers
+        if not (without_roots and issuer.certificate.subject == issuer.certificate.issuer)
+    ]
 
 
-def build_certificate_data(issued: IssuedCertificate, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
+def build_certificate_data(
+    issued: IssuedCertificate, issuing_ca: str, chain: Sequence[str], output_format: str
+) -> dict[str, Any]:
     """Build the response data for a certificate, its issuer and its chain.
 
     With `pem_bundle`, the chain is also appended to `certificate`.
     """
     leaf_pem = encode_pem("CERTIFICATE", issued.der)
-    if form == "der":
-        leaf_pem, issuing, chain = (
+    if output_format == "der":
+        leaf_pem, issuing_ca, chain = (
             strip_pem_armor(leaf_pem),
-            strip_pem_armor(issuing),
+            strip_pem_armor(issuing_ca),
             [strip_pem_armor(text) for text in chain],
         )
     return {
-        "certificate": "\n".join([leaf_pem, *chain]) if form == "pem_bundle" else leaf_pem,
-        "issuing_ca": issuing,
+        "certificate": "\n".join([leaf_pem, *chain]) if output_format == "pem_bundle" else leaf_pem,
+        "issuing_ca": issuing_ca,
         **({"ca_chain": list(chain)} if chain else {}),
         "serial_number": format_serial(issued.serial),
-        "expiration": issued.ends,
+        "expiration": issued.not_after,
     }
 
 
@@ -63,9 +69,9 @@ def strip_pem_armor(text: str) -> str:
     return "".join(text.splitlines()[1:-1])
 
 
-def add_private_key(data: dict[str, Any], block: Block, kind: str, form: str) -> None:
+def add_private_key(data: dict[str, Any], block: Block, kind: str, output_format: str) -> None:
     """Add a private key to the response data, and also to the start of a PEM bundle."""
-    data["private_key"] = encode_base64(block.der) if form == "der" else encode_pem(*block)
+    data["private_key"] = encode_base64(block.der) if output_format == "der" else encode_pem(*block)
     data["private_key_type"] = kind
-    if form == "pem_bundle":
+    if output_format == "pem_bundle":
         data["certificate"] = f"{data['private_key']}\n{data['certificate']}"

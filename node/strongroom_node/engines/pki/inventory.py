@@ -56,7 +56,7 @@ def build_storage_entries(
     stored = records.StoredCertificate(certificate=issued.der, issuer=issuer, role=role, requester=requester)
     serial = format_serial_key(issued.serial)
     return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(
-        build_index_keys(issued.ends, serial, names), b""
+        build_index_keys(issued.not_after, serial, names), b""
     )
 
 

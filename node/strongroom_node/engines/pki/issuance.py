@@ -31,7 +31,7 @@ class SigningIssuer(msgspec.Struct, frozen=True):
     name: str
     issuer: LoadedIssuer
     signer: CASigner
-    way: list[LoadedIssuer]
+    signature_options: list[LoadedIssuer] = msgspec.field(name="way")
     addresses: CertificateURLs
     now: int
 
@@ -72,7 +72,7 @@ async def evaluate_role(
 
 
 def sign_certificate(
-    by: SigningIssuer,
+    signing_issuer: SigningIssuer,
     role: Role,
     allowed: ApprovedRequest,
     key: bytes,
@@ -86,10 +86,12 @@ def sign_certificate(
 
     `names` holds the names of the role and the requester. `verbatim` is a CSR whose subject and extensions are copied.
     """
-    contents = build_leaf_template(role, allowed, by.addresses, verbatim)
+    contents = build_leaf_template(role, allowed, signing_issuer.addresses, verbatim)
     yield
     options = RSASignatureOptions(role.signature_bits, role.use_pss)
-    issued = yield from by.signer.sign_certificate(contents, generate_serial(by.now), key, options)
+    issued = yield from signing_issuer.signer.sign_certificate(
+        contents, generate_serial(signing_issuer.now), key, options
+    )
     if role.no_store:
         return issued, None
     index_names = (
@@ -97,10 +99,10 @@ def sign_certificate(
         if verbatim is None
         else extract_indexed_names(ParsedCertificate(issued.der))
     )
-    entries = build_storage_entries(issued, by.name, index_names, *names)
+    entries = build_storage_entries(issued, signing_issuer.name, index_names, *names)
 
     def store(tx: Transaction) -> None:
-        require_unrevoked_issuer(tx, by.name)
+        require_unrevoked_issuer(tx, signing_issuer.name)
         put_certificate(tx, entries)
 
     return issued, store

@@ -87,10 +87,10 @@ def add_key(tx: Transaction, private: PrivateKey, name: str = "") -> tuple[str, 
     return result
 
 
-def add_keys(tx: Transaction, privates: Sequence[PrivateKey], name: str = "") -> dict[str, bool]:
+def add_keys(tx: Transaction, private_keys: Sequence[PrivateKey], name: str = "") -> dict[str, bool]:
     """Store keys and link them to the issuers that lack them. Return for each key's id whether it is new."""
     key_ids, is_new = _index_keys(tx), dict[str, bool]()
-    for private in privates:
+    for private in private_keys:
         public = encode_public_der(private.public_key())
         if public not in key_ids:
             key_ids[public] = key_id = random_uuid()
@@ -100,13 +100,13 @@ def add_keys(tx: Transaction, privates: Sequence[PrivateKey], name: str = "") ->
     if not any(is_new.values()):
         return is_new
     _put_names(tx, KEY_DIRECTORY, {key_id: name for key_id in is_new if is_new[key_id]})
-    linked = []
+    linked_ids = []
     for issuer_id, issuer in _load_issuers(tx).items():
         if not issuer.stored.key and issuer.public in key_ids:
             _check_can_sign(issuer.certificate)
             put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, key=key_ids[issuer.public]))
-            linked.append(issuer_id)
-    _update_default(tx, linked, are_new=False)
+            linked_ids.append(issuer_id)
+    _update_default(tx, linked_ids, are_new=False)
     return is_new
 
 
@@ -126,16 +126,16 @@ def _check_can_sign(certificate: ParsedCertificate) -> None:
         raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY}")
 
 
-def _update_default(tx: Transaction, signing: Sequence[str], *, are_new: bool) -> None:
-    """Choose the default issuer after the issuers in `signing` were added with a key, or received one.
+def _update_default(tx: Transaction, signing_ids: Sequence[str], *, are_new: bool) -> None:
+    """Choose the default issuer after the issuers in `signing_ids` were added with a key, or received one.
 
     A default without a key cannot sign, so it is replaced. This makes the order within a bundle irrelevant.
     """
     directory = load_directory(tx, ISSUER_DIRECTORY)
-    if signing and are_new and directory.follows_latest:
-        default = signing[-1]
-    elif signing and not (directory.default and load_issuer(tx, directory.default).stored.key):
-        default = signing[0]
+    if signing_ids and are_new and directory.follows_latest:
+        default = signing_ids[-1]
+    elif signing_ids and not (directory.default and load_issuer(tx, directory.default).stored.key):
+        default = signing_ids[0]
     else:
         return
     tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(directory, default=default)))
@@ -160,7 +160,7 @@ def add_issuers(
 
     `certificates` are keyed by the id that each gets if it is new. `verified` comes from `precompute_chain_signatures`.
     """
-    is_new, key_ids, signing = _match_existing(_load_issuers(tx), certificates), _index_keys(tx), []
+    is_new, key_ids, signing_ids = _match_existing(_load_issuers(tx), certificates), _index_keys(tx), []
     added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
     if not added:
         return is_new
@@ -170,7 +170,7 @@ def add_issuers(
         key = key_ids.get(encode_public_der(certificate.public_key()), "")
         if key:
             _check_can_sign(certificate)
-            signing.append(issuer_id)
+            signing_ids.append(issuer_id)
         issuer = Issuer(
             certificate=certificate.der,
             key=key,
@@ -178,7 +178,7 @@ def add_issuers(
             revocation_signature_algorithm=algorithm,
         )
         put_issuer(tx, issuer_id, issuer)
-    _update_default(tx, signing, are_new=True)
+    _update_default(tx, signing_ids, are_new=True)
     update_chains(tx, verified)
     return is_new
 

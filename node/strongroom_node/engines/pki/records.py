@@ -160,32 +160,32 @@ class StoredCertificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
 
 
 class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A revocation: the CA and issuer, the revocation time and reason, and the certificate's expiry (`ends`).
+    """A revocation: the CA and issuer, the revocation time and reason, and the certificate's expiry (`not_after`).
 
-    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1). `authority` is empty if a takeover
+    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1). `ca_id` is empty if a takeover
     carried the revocation without its issuer.
     """
 
-    authority: str
+    ca_id: str = msgspec.field(name="authority")
     time: int
-    ends: int
+    not_after: int = msgspec.field(name="ends")
     issuer: str = ""
     reason: int = 0
 
 
 class CRLHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The head of a complete CRL, whose DER is `opening`, the bytes of its parts, and `closing`.
+    """The head of a complete CRL, whose DER is `header`, the bytes of its parts, and `trailer`.
 
     `parts` holds each part's key, relative to the CA's prefix, and how many of its bytes belong to this CRL. While CRLs
-    are disabled, the parts are retained but not served. A CRL that Vault signed has the same form: `opening` is all of
+    are disabled, the parts are retained but not served. A CRL that Vault signed has the same form: `header` is all of
     its DER, and the parts hold its entries for the next rebuild.
     """
 
     number: int
-    made: int
-    ends: int
-    opening: bytes
-    closing: bytes
+    this_update: int = msgspec.field(name="made")
+    next_update: int = msgspec.field(name="ends")
+    header: bytes = msgspec.field(name="opening")
+    trailer: bytes = msgspec.field(name="closing")
     parts: tuple[tuple[str, int], ...] = ()
     is_disabled: bool = False
 
@@ -194,8 +194,8 @@ class DeltaCRL(msgspec.Struct, frozen=True, kw_only=True):
     """A signed delta CRL, with the revocations since the complete CRL."""
 
     number: int
-    made: int
-    ends: int
+    this_update: int = msgspec.field(name="made")
+    next_update: int = msgspec.field(name="ends")
     list: bytes
 
 

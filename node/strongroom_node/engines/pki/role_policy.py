@@ -54,7 +54,7 @@ _INLINE_IDNA_CHARACTERS_MAX: Final = 128
 """Characters whose conversion to Punycode takes about a millisecond."""
 
 _LOCAL: Final = ("localhost", "localdomain")
-_BELOW_LOCAL: Final = tuple(f".{domain}" for domain in _LOCAL)
+_LOCAL_SUFFIXES: Final = tuple(f".{domain}" for domain in _LOCAL)
 
 
 _TOO_MANY: Final = RuleViolation(
@@ -86,7 +86,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     serial_number: str = ""
     names: tuple[str, ...] = ()
     """Host names and email addresses."""
-    others: tuple[str, ...] = ()
+    other_sans: tuple[str, ...] = msgspec.field(name="others", default=())
     """As `<oid>;UTF8:<value>`."""
     addresses: tuple[str, ...] = ()
     uris: tuple[str, ...] = ()
@@ -102,7 +102,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The approved names and validity period of a certificate. `others` holds otherName SANs as (OID, value)."""
+    """The approved names and validity period of a certificate. `other_sans` holds otherName SANs as (OID, value)."""
 
     common_name: str
     serial_number: str
@@ -111,7 +111,7 @@ class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...]
     uris: tuple[str, ...]
     user_ids: tuple[str, ...]
-    others: tuple[tuple[str, str], ...] = ()
+    other_sans: tuple[tuple[str, str], ...] = msgspec.field(name="others", default=())
     lifetime: ValidityPeriod = _NO_TIME
     warnings: tuple[str, ...] = ()
 
@@ -125,47 +125,56 @@ def evaluate_request(
     """
     if _exceeds_name_limits(request):
         return (_TOO_MANY,)
-    judged: dict[str, str] = {}
+    rules_by_name: dict[str, str] = {}
 
-    def rule_against(name: str) -> str:
-        if name not in judged:  # the common name is often a host too
-            judged[name] = find_violated_rule(role, name, display_name)
-        return judged[name]
+    def find_rule(name: str) -> str:
+        if name not in rules_by_name:  # the common name is often a host too
+            rules_by_name[name] = find_violated_rule(role, name, display_name)
+        return rules_by_name[name]
 
-    candidate, warnings, malformed = _classify_names(role, request, rule_against)
+    candidate, warnings, malformed = _classify_names(role, request, find_rule)
     # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
-    refusals = [] if request.key is None else list(_find_key_violations(role, request.key))
+    violations = [] if request.key is None else list(_find_key_violations(role, request.key))
     if not request.common_name and role.require_cn:
-        refusals.append(_NO_COMMON_NAME)
-    refusals += malformed
+        violations.append(_NO_COMMON_NAME)
+    violations += malformed
     if request.common_name:
-        refusals += _find_common_name_violations(role, request.common_name, rule_against)
+        violations += _find_common_name_violations(role, request.common_name, find_rule)
     if request.serial_number:
-        refusals += _find_serial_number_violations(role, request.serial_number)
-    refusals += _find_name_violations("subject alternate name", candidate.hosts, rule_against)
-    if candidate.emails or request.others or candidate.addresses or request.uris:
-        refusals += _find_name_violations(
-            "email address", candidate.emails, lambda name: rule_against(name) or _check_mailbox(name)
+        violations += _find_serial_number_violations(role, request.serial_number)
+    violations += _find_name_violations("subject alternate name", candidate.hosts, find_rule)
+    if candidate.emails or request.other_sans or candidate.addresses or request.uris:
+        violations += _find_name_violations(
+            "email address", candidate.emails, lambda name: find_rule(name) or _check_mailbox(name)
         )
-        refusals += _find_other_san_violations(role, request.others)
-        refusals += _find_ip_san_violations(role, candidate.addresses, request.source)
-        refusals += _find_uri_san_violations(role, request)
+        violations += _find_other_san_violations(role, request.other_sans)
+        violations += _find_ip_san_violations(role, candidate.addresses, request.source)
+        violations += _find_uri_san_violations(role, request)
     times = _NO_TIME
     try:
         times = compute_validity(role, request.times, limits, now)
-    except IssuanceRejected as refused:
-        refusals.append(refused.refusal)
-    refusals += _find_user_id_violations(role, request.user_ids)
-    refusals += _find_fixed_limit_violations(request, candidate, times)
-    if refusals:
-        return tuple(refusals)
-    others = tuple(map(parse_other_san, request.others))
-    return msgspec.structs.replace(candidate, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
+    except IssuanceRejected as error:
+        violations.append(error.violation)
+    violations += _find_user_id_violations(role, request.user_ids)
+    violations += _find_fixed_limit_violations(request, candidate, times)
+    if violations:
+        return tuple(violations)
+    other_sans = tuple(map(parse_other_san, request.other_sans))
+    return msgspec.structs.replace(
+        candidate, other_sans=other_sans, lifetime=times, warnings=(*times.warnings, *warnings)
+    )
 
 
 def is_expensive(role: Role, request: CertificateRequest) -> bool:
     """Return whether `evaluate_request` may take more than a few milliseconds, and so belongs in a thread."""
-    names = (request.common_name, *request.names, *request.others, *request.addresses, *request.uris, *request.user_ids)
+    names = (
+        request.common_name,
+        *request.names,
+        *request.other_sans,
+        *request.addresses,
+        *request.uris,
+        *request.user_ids,
+    )
     text = "".join(names)
     patterns = (
         len(role.allowed_domains)
@@ -182,21 +191,21 @@ def is_expensive(role: Role, request: CertificateRequest) -> bool:
 
 def _exceeds_name_limits(request: CertificateRequest) -> bool:
     """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
-    names = (*request.names, *request.others, *request.addresses, *request.uris, *request.user_ids)
+    names = (*request.names, *request.other_sans, *request.addresses, *request.uris, *request.user_ids)
     characters = len(request.common_name) + len(request.serial_number) + sum(map(len, names))
     return len(names) > NAMES_MAX or characters > REQUEST_CHARACTERS_MAX
 
 
 def _classify_names(
-    role: Role, request: CertificateRequest, rule_against: Callable[[str], str]
+    role: Role, request: CertificateRequest, find_rule: Callable[[str], str]
 ) -> tuple[ApprovedRequest, list[str], list[RuleViolation]]:
     """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
     warnings: list[str] = []
-    refusals: list[RuleViolation] = []
+    violations: list[RuleViolation] = []
     hosts, emails, addresses = [], [], [canonicalize_ip_address(text) or text for text in request.addresses]
     common = [(request.common_name, True)] if request.common_name and not request.exclude_common_name else []
-    others = [(name, False) for name in request.names]
-    for name, is_common in [*others, *common] if request.source == "CSR" else [*common, *others]:
+    candidates = [(name, False) for name in request.names]
+    for name, is_common in [*candidates, *common] if request.source == "CSR" else [*common, *candidates]:
         if "@" in name:
             is_free_text = is_common and role.cn_validations == ("disabled",) and " " in name
             if not is_free_text:
@@ -208,10 +217,10 @@ def _classify_names(
         else:
             try:
                 hosts.append(
-                    _convert_common_name(role, name, rule_against) if is_common else _convert_to_dns_san(role, name)
+                    _convert_common_name(role, name, find_rule) if is_common else _convert_to_dns_san(role, name)
                 )
-            except IssuanceRejected as refused:
-                refusals.append(refused.refusal)
+            except IssuanceRejected as error:
+                violations.append(error.violation)
     common_name = request.common_name
     if not request.keeps_subject:
         if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
@@ -220,7 +229,7 @@ def _classify_names(
         if request.unsupported:
             types = ", ".join(request.unsupported)
             warnings.append(f"the CSR's SANs of type {types} were omitted, because a role cannot validate them")
-    classified = ApprovedRequest(
+    approved = ApprovedRequest(
         common_name=common_name,
         serial_number=request.serial_number,
         hosts=tuple(dict.fromkeys(filter(None, hosts))),
@@ -229,7 +238,7 @@ def _classify_names(
         uris=request.uris,
         user_ids=request.user_ids,
     )
-    return classified, warnings, refusals
+    return approved, warnings, violations
 
 
 def _convert_to_ascii(name: str) -> str:
@@ -252,7 +261,7 @@ def _convert_to_dns_san(role: Role, name: str) -> str:
     )
 
 
-def _convert_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> str:
+def _convert_common_name(role: Role, name: str, find_rule: Callable[[str], str]) -> str:
     """Return the DNS SAN for a common name, or "" if it names a person or a thing. Raises IssuanceRejected."""
     if " " in name:
         return ""
@@ -265,7 +274,7 @@ def _convert_common_name(role: Role, name: str, rule_against: Callable[[str], st
     if is_host(host):
         return host
     # `svc_backup` may be a user name, so it must not fail a role that validates SANs but not common names.
-    is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not rule_against(host)
+    is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not find_rule(host)
     return host if is_san else ""
 
 
@@ -293,11 +302,11 @@ def _find_key_violations(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
         )
 
 
-def _find_common_name_violations(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[RuleViolation]:
+def _find_common_name_violations(role: Role, name: str, find_rule: Callable[[str], str]) -> Iterator[RuleViolation]:
     if role.cn_validations == ("disabled",):
         return
     kind = "email" if "@" in name else "hostname"
-    rule = rule_against(name)
+    rule = find_rule(name)
     if not rule and role.cn_validations and kind not in role.cn_validations:
         rule = f"cn_validations: {kind} is not among them"
     if rule:
@@ -305,10 +314,10 @@ def _find_common_name_violations(role: Role, name: str, rule_against: Callable[[
 
 
 def _find_name_violations(
-    kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]
+    kind: str, names: tuple[str, ...], find_rule: Callable[[str], str]
 ) -> Iterator[RuleViolation]:
     for name in names:
-        if rule := rule_against(name):
+        if rule := find_rule(name):
             yield RuleViolation(f"{kind} {name} not allowed by this role", rule)
 
 
@@ -346,7 +355,7 @@ def _is_valid_hostname(name: ParsedName) -> bool:
 
 
 def _is_localhost(host: str, with_subdomains: bool) -> bool:
-    return host in _LOCAL or (with_subdomains and host.endswith(_BELOW_LOCAL))
+    return host in _LOCAL or (with_subdomains and host.endswith(_LOCAL_SUFFIXES))
 
 
 def _matches_display_name(role: Role, name: ParsedName, display_name: str) -> bool:
@@ -404,14 +413,14 @@ def _find_serial_number_violations(role: Role, number: str) -> Iterator[RuleViol
 
 def _find_other_san_violations(role: Role, texts: tuple[str, ...]) -> Iterator[RuleViolation]:
     try:
-        others = [parse_other_san(text) for text in texts]
+        other_sans = [parse_other_san(text) for text in texts]
     except NameInvalid as error:
         yield RuleViolation(f"could not parse requested other SAN: {error}", "other_sans: <oid>;UTF8:<value>")
         return
     if role.allowed_other_sans == ("*",):
         return
     allowed = [parse_other_san(text) for text in role.allowed_other_sans]
-    for number, value in others:
+    for number, value in other_sans:
         patterns = [pattern for allowed_oid, pattern in allowed if allowed_oid == number]
         if not patterns:
             yield RuleViolation(
@@ -425,8 +434,8 @@ def _find_other_san_violations(role: Role, texts: tuple[str, ...]) -> Iterator[R
 
 def parse_other_san(text: str) -> tuple[str, str]:
     """Parse `<oid>;UTF8:<value>` into the OID and the value. Raises NameInvalid."""
-    number, semicolon, rest = text.partition(";")
-    kind, colon, value = rest.partition(":")
+    number, semicolon, typed_value = text.partition(";")
+    kind, colon, value = typed_value.partition(":")
     if not semicolon or not colon:
         raise NameInvalid(f'expected a {"colon" if semicolon else "semicolon"} in other SAN "{text[:200]}"')
     if kind.lower() not in {"utf8", "utf-8"}:
@@ -435,8 +444,8 @@ def parse_other_san(text: str) -> tuple[str, str]:
 
 
 def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[RuleViolation]:
-    strange = [text for text in addresses if parse_ip_address(text) is None]
-    for text in strange:
+    invalid = [text for text in addresses if parse_ip_address(text) is None]
+    for text in invalid:
         yield RuleViolation(
             f'the value "{text}" is not a valid IP address',
             "ip_sans: each value must be an IP address, not a host name or a CIDR block",
@@ -448,7 +457,7 @@ def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str)
         )
         return
     for text in addresses:
-        if text not in strange and not is_address_allowed(text, role.allowed_ip_sans_cidr):
+        if text not in invalid and not is_address_allowed(text, role.allowed_ip_sans_cidr):
             yield RuleViolation(
                 f'the IP address "{text}" is not allowed in this role',
                 "allowed_ip_sans_cidr: the address is in none of the blocks",
@@ -491,12 +500,12 @@ def _find_fixed_limit_violations(
     request: CertificateRequest, candidate: ApprovedRequest, times: ValidityPeriod
 ) -> Iterator[RuleViolation]:
     """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
-    if times.begins >= times.ends:
-        relation = "equal to" if times.begins == times.ends else "later than"
+    if times.not_before >= times.not_after:
+        relation = "equal to" if times.not_before == times.not_after else "later than"
         yield RuleViolation(
-            f"The certificate's Not Before ({format_timestamp(times.begins)}) is {relation} "
+            f"The certificate's Not Before ({format_timestamp(times.not_before)}) is {relation} "
             "the certificate's Not After "
-            f"({format_timestamp(times.ends)})",
+            f"({format_timestamp(times.not_after)})",
             "not_before: it must be earlier than not_after",
         )
     names = (*candidate.hosts, *candidate.emails, *candidate.addresses, *candidate.uris)

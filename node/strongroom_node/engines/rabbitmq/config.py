@@ -29,7 +29,7 @@ NAME_BYTES_MAX: Final = 255
 PERMISSIONS_LENGTH_MAX: Final = 256 << 10
 """Enough for 3,000 virtual hosts, each of which costs one request to RabbitMQ for every new user."""
 
-_MARKS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
+_REGEX_CHARACTERS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
 """Regex characters to replace: callers choose display names, and RabbitMQ puts `{username}` in patterns unescaped."""
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 def generate_username(template: str, display_name: str, role: str, now: float) -> str:
     """Generate a username from a template, or from the default template if it is "". Raises BadRequest."""
-    values = {"DisplayName": display_name.translate(_MARKS), "RoleName": role}
+    values = {"DisplayName": display_name.translate(_REGEX_CHARACTERS), "RoleName": role}
     try:
         name = UsernameTemplate(template or USERNAME_TEMPLATE, values).fill(values, now)
     except TemplateInvalid as error:
@@ -116,8 +116,8 @@ def _decode_json_field(request: Request, name: str, kind: type[dict[str, T]]) ->
 
 def _check_permissions(name: str, permissions: dict[str, dict[str, str]], valid_keys: set[str]) -> None:
     """Raise BadRequest for an unknown permission name: a typo would silently drop a permission."""
-    for resource_name, rights in permissions.items():
-        if unknown := rights.keys() - valid_keys:
+    for resource_name, patterns in permissions.items():
+        if unknown := patterns.keys() - valid_keys:
             raise BadRequest(
                 f"{name}: {resource_name} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(valid_keys))}"
             )
@@ -125,9 +125,9 @@ def _check_permissions(name: str, permissions: dict[str, dict[str, str]], valid_
 
 def _describe_role(role: Role) -> dict[str, Any]:
     """Describe a role. As in Vault, a permission that was omitted is empty."""
-    vhosts = {vhost: {"configure": "", "write": "", "read": "", **rights} for vhost, rights in role.vhosts.items()}
+    vhosts = {vhost: {"configure": "", "write": "", "read": "", **patterns} for vhost, patterns in role.vhosts.items()}
     topics = {
-        vhost: {exchange: {"write": "", "read": "", **rights} for exchange, rights in exchanges.items()}
+        vhost: {exchange: {"write": "", "read": "", **patterns} for exchange, patterns in exchanges.items()}
         for vhost, exchanges in role.vhost_topics.items()
     }
     return {"tags": role.tags, "vhosts": vhosts or None, "vhost_topics": topics or None}

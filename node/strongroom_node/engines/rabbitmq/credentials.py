@@ -61,11 +61,11 @@ async def _require_unused_name(engine: RabbitMQEngine, user: str) -> None:
 def plan_creation_requests(user: str, password: str, role: Role) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
     """Yield the path and body of each API request that creates a user, in order."""
     yield ("users", user), {"password": password, "tags": role.tags}
-    for vhost, rights in role.vhosts.items():
-        yield ("permissions", vhost, user), {"configure": "", "write": "", "read": "", **rights}
+    for vhost, patterns in role.vhosts.items():
+        yield ("permissions", vhost, user), {"configure": "", "write": "", "read": "", **patterns}
     for vhost, exchanges in role.vhost_topics.items():
-        for exchange, rights in exchanges.items():
-            yield ("topic-permissions", vhost, user), {"exchange": exchange, "write": "", "read": "", **rights}
+        for exchange, patterns in exchanges.items():
+            yield ("topic-permissions", vhost, user), {"exchange": exchange, "write": "", "read": "", **patterns}
 
 
 async def _delete_user(engine: RabbitMQEngine, user: str) -> None:

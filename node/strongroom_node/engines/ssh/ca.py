@@ -60,25 +60,25 @@ def require_ca(engine: SSHEngine) -> LoadedCA:
 async def configure(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import the CA's key pair."""
     private_text, public_text = str(request.get("private_key", "")), str(request.get("public_key", ""))
-    generated = bool(request.get("generate_signing_key", not (private_text or public_text)))
-    if generated and (private_text or public_text):
+    is_generated = bool(request.get("generate_signing_key", not (private_text or public_text)))
+    if is_generated and (private_text or public_text):
         raise BadRequest("public_key and private_key must not be set when generate_signing_key is set to true")
     if engine.view.index_of(CA.folder):
         raise BadRequest(_ALREADY_CONFIGURED)
-    if generated:
+    if is_generated:
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
         private = await engine.system.run_long(key_spec.generate_key)
     else:
         private = await engine.system.run_blocking(import_key_pair, private_text, public_text)
     stored = build_stored_ca(private, public_text)
 
-    def first(before: StoredCA | None, _request: Request) -> StoredCA:
+    def require_unconfigured(before: StoredCA | None, _request: Request) -> StoredCA:
         if before is not None:
             raise BadRequest(_ALREADY_CONFIGURED)
         return stored
 
-    await CA.change(engine, request, first)
-    is_explicit_import = request.has("generate_signing_key") and not generated  # only this is a 204 in Vault
+    await CA.change(engine, request, require_unconfigured)
+    is_explicit_import = request.has("generate_signing_key") and not is_generated  # only this is a 204 in Vault
     return None if is_explicit_import else Response(data={"public_key": stored.public})
 
 

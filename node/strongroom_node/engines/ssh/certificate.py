@@ -36,8 +36,8 @@ class SSHCertificateTemplate:
     serial: int
     key_id: str
     principals: Sequence[str]
-    begins: int
-    ends: int
+    valid_after: int
+    valid_before: int
     critical_options: Mapping[str, str]
     extensions: Mapping[str, str]
 
@@ -50,8 +50,8 @@ def sign_certificate(contents: SSHCertificateTemplate, ca_key: PrivateKey, signe
         .public_key(contents.public)
         .serial(contents.serial)
         .key_id(contents.key_id.encode())
-        .valid_after(contents.begins)
-        .valid_before(contents.ends)
+        .valid_after(contents.valid_after)
+        .valid_before(contents.valid_before)
     )
     if contents.principals:
         builder = builder.valid_principals([name.encode() for name in contents.principals])

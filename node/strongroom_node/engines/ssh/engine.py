@@ -84,14 +84,14 @@ class SSHEngine(Engine):
         """Return the role with this name, or None."""
         return ROLES.get(self.view, name)
 
-    def expand_template(self, request: Request, text: str, refused: str = NAME_MARKS) -> str | None:
+    def expand_template(self, request: Request, text: str, forbidden_characters: str = NAME_MARKS) -> str | None:
         """Expand the identity templates in a string for the caller. Return None if that is not possible.
 
-        Values that contain a character of `refused` are rejected. A comma would create several principals, and `*`
+        Values with any of `forbidden_characters` are rejected. A comma would create several principals, and `*`
         matches every principal, so a caller who controls a metadata value could become root.
         """
         entity_id = "" if request.auth is None else request.auth.entity_id
-        return self.system.fill_template(text, entity_id, refused)
+        return self.system.fill_template(text, entity_id, forbidden_characters)
 
 
 def get_key_type(role: Role) -> str:

@@ -56,11 +56,11 @@ def parse_key_spec(name: str, bits: int, rsa_bits: int) -> SSHKeySpec:
     kind, named_bits = _NAMES[name]
     if kind == "ed25519":
         return SSHKeySpec(kind, 0)
-    chosen = bits or named_bits or (rsa_bits if kind == "rsa" else 256)
+    key_bits = bits or named_bits or (rsa_bits if kind == "rsa" else 256)
     allowed = RSA_BITS if kind == "rsa" else ((named_bits,) if named_bits else tuple(CURVES))
-    if chosen not in allowed:
-        raise BadRequest(f"a key of type {name} must have {' or '.join(map(str, allowed))} bits, not {chosen}")
-    return SSHKeySpec(kind, chosen)
+    if key_bits not in allowed:
+        raise BadRequest(f"a key of type {name} must have {' or '.join(map(str, allowed))} bits, not {key_bits}")
+    return SSHKeySpec(kind, key_bits)
 
 
 def parse_public_key(text: str) -> PublicKey:

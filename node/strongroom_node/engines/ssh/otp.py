@@ -27,7 +27,7 @@ OTPS: Final = "otp/"
 OTPs that expire together are therefore adjacent. They have 74 random bits and need no salt. OTPs of earlier releases
 are fully random and keyed by their hash alone; a node of such a release cannot find the current ones.
 """
-_TIMED: Final = re.compile("([0-9a-f]{8})-([0-9a-f]{4})-7")
+_TIMESTAMPED_OTP: Final = re.compile("([0-9a-f]{8})-([0-9a-f]{4})-7")
 _CHARACTERS_MAX: Final = 64
 """Maximum length of an OTP that an unauthenticated client may submit. Generated OTPs are UUIDs of 36 characters."""
 _ECHO: Final = ("verify-echo-request", "verify-echo-response")
@@ -63,9 +63,9 @@ def _get_zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
 
 def _is_host_allowed(role: OTPRole, address: str, is_zero_address: bool) -> bool:
     """Return whether the role may generate OTPs for this host. Exclusions always take precedence."""
-    blocks, excluded = split_comma_list(role.cidr_list), split_comma_list(role.exclude_cidr_list)
+    blocks, excluded_blocks = split_comma_list(role.cidr_list), split_comma_list(role.exclude_cidr_list)
     is_inside = is_zero_address or (bool(blocks) and is_address_allowed(address, blocks))
-    return is_inside and not (excluded and is_address_allowed(address, excluded))
+    return is_inside and not (excluded_blocks and is_address_allowed(address, excluded_blocks))
 
 
 async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
@@ -95,8 +95,11 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
 
 def build_otp_path(password: str) -> str:
     """Return the storage path of an OTP."""
-    timed, digest = _TIMED.match(password), hashlib.sha256(password.encode(errors="replace")).hexdigest()
-    return OTPS + "".join(timed.groups() if timed else ()) + digest
+    timestamp_match, digest = (
+        _TIMESTAMPED_OTP.match(password),
+        hashlib.sha256(password.encode(errors="replace")).hexdigest(),
+    )
+    return OTPS + "".join(timestamp_match.groups() if timestamp_match else ()) + digest
 
 
 def put_otp(tx: Transaction, path: str, record: OTPRecord) -> None:
@@ -130,12 +133,12 @@ async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Respons
 
 async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
-    address, anywhere = _parse_address(request), _get_zero_address_roles(engine)
+    address, zero_address_roles = _parse_address(request), _get_zero_address_roles(engine)
     matching_roles = []
     async for name in pace(ROLES.names(engine.view)):
         role = engine.get_role(name)
         if isinstance(role, OTPRole):
-            if _is_host_allowed(role, address, name in anywhere):
+            if _is_host_allowed(role, address, name in zero_address_roles):
                 matching_roles.append(name)
             await asyncio.sleep(0)  # parsing one role's CIDR blocks takes up to 3 ms
     return Response(data={"roles": matching_roles or None})

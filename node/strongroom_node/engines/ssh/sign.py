@@ -75,8 +75,8 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
         serial=serial,
         key_id=_build_key_id(request, role, public),
         principals=_select_principals(engine, request, role),
-        begins=max(0, now - role.not_before_duration),
-        ends=now + _select_ttl(engine, request, role),
+        valid_after=max(0, now - role.not_before_duration),
+        valid_before=now + _select_ttl(engine, request, role),
         critical_options=_select_critical_options(request, role),
         extensions=_select_extensions(engine, request, role, response),
     )
@@ -195,8 +195,8 @@ def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
 def _select_critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
     requested_options: dict[str, str] = request.get("critical_options", {})
     allowed = split_comma_list(role.allowed_critical_options)
-    if allowed and (strange := sorted(name for name in requested_options if name not in allowed)):
-        raise BadRequest(f"critical options not on allowed list: [{' '.join(strange)}]")
+    if allowed and (disallowed := sorted(name for name in requested_options if name not in allowed)):
+        raise BadRequest(f"critical options not on allowed list: [{' '.join(disallowed)}]")
     return requested_options or role.default_critical_options
 
 
@@ -204,17 +204,18 @@ def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, r
     requested_extensions: dict[str, str] = request.get("extensions", {})
     if requested_extensions:
         allowed = split_comma_list(role.allowed_extensions)
-        strange = sorted(name for name in requested_extensions if name not in allowed)
-        if strange and role.allowed_extensions.strip() != "*":
-            raise BadRequest(f"extensions [{' '.join(strange)}] are not on allowed list")
+        disallowed = sorted(name for name in requested_extensions if name not in allowed)
+        if disallowed and role.allowed_extensions.strip() != "*":
+            raise BadRequest(f"extensions [{' '.join(disallowed)}] are not on allowed list")
         return requested_extensions
     if not role.default_extensions_template:
         return role.default_extensions
     default_extensions = {
-        name: engine.expand_template(request, text, refused="") for name, text in role.default_extensions.items()
+        name: engine.expand_template(request, text, forbidden_characters="")
+        for name, text in role.default_extensions.items()
     }
-    if absent := sorted(name for name, value in default_extensions.items() if value is None):
-        response.warn(f"extensions [{' '.join(absent)}] were omitted: the caller's identity has no value for them")
+    if unresolved := sorted(name for name, value in default_extensions.items() if value is None):
+        response.warn(f"extensions [{' '.join(unresolved)}] were omitted: the caller's identity has no value for them")
     return {name: value for name, value in default_extensions.items() if value is not None}
 
 

@@ -26,11 +26,13 @@ _NUMBER: Final = re.compile(r"[0-9]{1,9}")
 
 async def write(engine: TOTPEngine, request: Request) -> Response | None:
     """Generate or import a key."""
-    generated = bool(request.get("generate", False))
-    key = _generate_key(request) if generated else _import_key(request)
+    is_generated = bool(request.get("generate", False))
+    key = _generate_key(request) if is_generated else _import_key(request)
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
         raise BadRequest(f"issuer and account_name must have at most {LABEL_CHARACTERS_MAX} characters")
-    enrollment = await _build_url_and_qr_code(engine, key, request) if generated and request.get("exported") else None
+    enrollment = (
+        await _build_url_and_qr_code(engine, key, request) if is_generated and request.get("exported") else None
+    )
 
     def replace_key(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
         if before is None or not _has_same_codes(before.totp, key.totp):
@@ -71,10 +73,10 @@ async def _build_url_and_qr_code(engine: TOTPEngine, key: StoredTOTPKey, request
     if not pixels:
         return Response(data={"url": url})
     try:
-        picture = await engine.system.run_blocking(qr.png, url, pixels)
+        png = await engine.system.run_blocking(qr.png, url, pixels)
     except qr.QRImpossible as error:
         raise BadRequest(f"failed to generate QR code image: {error}; set qr_size=0 to omit it") from None
-    return Response(data={"barcode": encode_base64(picture), "url": url})
+    return Response(data={"barcode": encode_base64(png), "url": url})
 
 
 def _import_key(request: Request) -> StoredTOTPKey:

@@ -82,16 +82,16 @@ async def store_restored_key(
     if not is_name(name):
         raise BadRequest(f"{_RESTORED}it has no valid key name")
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
-    restored: TransitKey = msgspec.structs.replace(key, **changes)
+    restored_key: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is not None:
             if not force:
                 raise exists_error(f'key "{name}" already exists')
             KEYS.put(tx, name, before, None)
-        KEYS.put(tx, name, None, restored)
-        for number, version in enumerate(stored, restored.first_version):
-            put_version(tx, restored, number, version)
+        KEYS.put(tx, name, None, restored_key)
+        for number, version in enumerate(stored, restored_key.first_version):
+            put_version(tx, restored_key, number, version)
     await tx.commit()
 
 

@@ -115,15 +115,15 @@ async def run_batch(
     request: Request,
     items: Sequence[ItemT],
     prepare: Callable[[ItemT], P],
-    work: Callable[[ItemT, P], Result],
-    tell: Callable[[str], Result],
+    process: Callable[[ItemT, P], Result],
+    build_error: Callable[[str], Result],
     *,
     is_slow: bool,
 ) -> tuple[list[Result], int]:
     """Process a batch and return the results in order, each with its reference, and the number of failures.
 
-    `prepare` runs on the event loop and may read the store. `work` receives its result, possibly on another thread.
-    `tell` converts an error message to a result.
+    `prepare` runs on the event loop and may read the store. `process` receives its result, possibly on another thread.
+    `build_error` converts an error message to a result.
     """
     is_off_loop = is_slow or len(request.body) > INLINE_BYTES_MAX
     size = SLICE_ITEMS_LARGE if is_off_loop and not is_slow else SLICE_ITEMS
@@ -134,12 +134,12 @@ async def run_batch(
         part = items[start : start + size]
         if is_off_loop:
             prepared = _prepare_items(prepare, part)
-            slice_results, errors = await engine.system.run_blocking(_run_slice, part, prepared, work, tell)
+            slice_results, errors = await engine.system.run_blocking(_run_slice, part, prepared, process, build_error)
         else:
             if time.perf_counter() > yield_at:
                 await asyncio.sleep(0)
                 yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
-            slice_results, errors = _run_slice(part, map(prepare, part), work, tell)
+            slice_results, errors = _run_slice(part, map(prepare, part), process, build_error)
         results += slice_results
         failed += errors
     return results, failed
@@ -151,7 +151,7 @@ def build_error_result(message: str) -> Result:
 
 
 def run_job(_item: object, job: Job) -> Result:
-    """Run the job. Serves as `work` for callers whose `prepare` returns a job for each item."""
+    """Run the job. Serves as `process` for callers whose `prepare` returns a job for each item."""
     return job()
 
 
@@ -173,15 +173,18 @@ def _raise_if_error(prepared: P | RequestError) -> P:
 
 
 def _run_slice(
-    items: Sequence[ItemT], prepared: Iterator[P], work: Callable[[ItemT, P], Result], tell: Callable[[str], Result]
+    items: Sequence[ItemT],
+    prepared: Iterator[P],
+    process: Callable[[ItemT, P], Result],
+    build_error: Callable[[str], Result],
 ) -> tuple[list[Result], int]:
     results: list[Result] = []
     failed = 0
     for item in items:
         try:
-            result = work(item, next(prepared))
+            result = process(item, next(prepared))
         except RequestError as error:
-            result = tell("; ".join(error.messages))
+            result = build_error("; ".join(error.messages))
             failed += 1
         result["reference"] = item.reference or ""
         results.append(result)
@@ -202,10 +205,10 @@ def build_batch_response_with_status(request: Request, results: list[Result], fa
     if not failed:
         return response
     response.status = _FAILURE_STATUS
-    chosen = request.fields.get("partial_failure_response_code")
-    if chosen is not None and failed < len(results):
-        if chosen in _STATUSES and chosen not in _BODILESS:
-            response.status = chosen
+    status_override = request.fields.get("partial_failure_response_code")
+    if status_override is not None and failed < len(results):
+        if status_override in _STATUSES and status_override not in _BODILESS:
+            response.status = status_override
         else:
             response.warn("invalid HTTP response code override from partial_failure_response_code, reverting to 400")
     return response

@@ -110,17 +110,17 @@ def parse_chain(text: str) -> list[x509.Certificate]:
 
 def validate_chain(chain: list[x509.Certificate], stored: VersionRecord) -> tuple[bytes, ...]:
     """Check that the leaf certifies the version's public key, and return the chain in DER. Raises BadRequest."""
-    refused = "failed to persist certificate chain: "
+    error_prefix = "failed to persist certificate chain: "
     if _is_ca(chain[0]):
-        raise BadRequest(f"{refused}certificate in the first element is not a valid leaf certificate")
+        raise BadRequest(f"{error_prefix}certificate in the first element is not a valid leaf certificate")
     if len(chain) > 1 and not _is_ca(chain[-1]):
-        raise BadRequest(f"{refused}certificate in the last element is not a valid CA certificate")
+        raise BadRequest(f"{error_prefix}certificate in the last element is not a valid CA certificate")
     try:
         leaf = encode_public_der(cast("PublicKey", load_subject_key(chain[0])))
     except UNREADABLE:
         leaf = b""
     if leaf != stored.public:
-        raise BadRequest(f"{refused}leaf certificate public key does not match the selected key version")
+        raise BadRequest(f"{error_prefix}leaf certificate public key does not match the selected key version")
     return tuple(certificate.public_bytes(serialization.Encoding.DER) for certificate in chain)
 
 

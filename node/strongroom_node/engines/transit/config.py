@@ -79,10 +79,10 @@ async def trim(engine: TransitEngine, request: Request) -> Response | None:
         before = KEYS.get(tx, name)
         if before is None:
             raise BadRequest("invalid key name")
-        after, gone = record.trim_versions(before, number)
+        after, trimmed_versions = record.trim_versions(before, number)
         if after != before:
             KEYS.put(tx, name, before, after)
-            delete_versions(tx, before, gone)
+            delete_versions(tx, before, trimmed_versions)
     await tx.commit()
     return Response(data=describe_key(engine, name, after))
 

@@ -64,14 +64,14 @@ class DecryptionSource(msgspec.Struct, frozen=True):
     version: KeyVersion
     body: str
 
-    def decrypt(self, context: bytes, associated: bytes, padding: str | None) -> bytes:
+    def decrypt(self, context: bytes, associated_data: bytes, padding: str | None) -> bytes:
         """Return the plaintext. Raises BadRequest."""
         try:
             blob = decode_base64(self.body)
         except Base64Invalid:
             raise BadRequest("invalid ciphertext: could not decode base64") from None
         version = self.version.with_padding(padding) if padding else self.version
-        return version.decrypt(self.key, blob, context, associated)
+        return version.decrypt(self.key, blob, context, associated_data)
 
 
 def _get_decryption_version(engine: TransitEngine, key: TransitKey, number: int) -> KeyVersion:
@@ -97,8 +97,8 @@ def _parse_ciphertext_and_find_version(
 
 def _decrypt_item(item: DecryptItem, source: DecryptionSource) -> Result:
     context = decode_base64_field(item.context) if item.context else b""
-    associated = decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
-    return {"plaintext": encode_json_base64(source.decrypt(context, associated, item.padding_scheme))}
+    associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
+    return {"plaintext": encode_json_base64(source.decrypt(context, associated_data, item.padding_scheme))}
 
 
 def _parse_single_item(request: Request) -> DecryptItem:
@@ -149,12 +149,12 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
 
 def _rewrap_item(item: DecryptItem, source_and_target: tuple[DecryptionSource, EncryptionTarget]) -> Result:
     source, target = source_and_target
-    context, associated = (
+    context, associated_data = (
         decode_base64_field(item.context),
         decode_base64_field(item.associated_data, ASSOCIATED_INVALID),
     )
-    plaintext = source.decrypt(context, associated, item.decrypt_padding_scheme)
-    return target.encrypt(plaintext, context, associated, item.encrypt_padding_scheme)
+    plaintext = source.decrypt(context, associated_data, item.decrypt_padding_scheme)
+    return target.encrypt(plaintext, context, associated_data, item.encrypt_padding_scheme)
 
 
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:

@@ -61,10 +61,10 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
     prefix: bytes
     random: Random
 
-    def encrypt(self, plaintext: bytes, context: bytes, associated: bytes, padding: str | None) -> Result:
+    def encrypt(self, plaintext: bytes, context: bytes, associated_data: bytes, padding: str | None) -> Result:
         """Encrypt a plaintext. Raises BadRequest for a key that cannot encrypt."""
         version = self.version.with_padding(padding) if padding else self.version
-        blob = version.encrypt(self.key, plaintext, context, associated, self.random)
+        blob = version.encrypt(self.key, plaintext, context, associated_data, self.random)
         return {"ciphertext": encode_json_string(self.prefix, blob), "key_version": self.number}
 
 
@@ -155,14 +155,14 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
     if form not in {"plaintext", "wrapped"}:
         raise BadRequest("Invalid path, must be 'plaintext' or 'wrapped'")
     context = decode_base64_field(request.get("context"), "failed to decode context: ")
-    associated = decode_base64_field(request.get("associated_data"), ASSOCIATED_INVALID)
+    associated_data = decode_base64_field(request.get("associated_data"), ASSOCIATED_INVALID)
     bits = int(request.get("bits", 256))
     if bits not in _DATA_KEY_BITS:
         raise BadRequest("invalid bit length")
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     target = resolve_encryption_version(engine, key, int(request.get("key_version", 0)))
     data_key = random_bytes(bits // 8)
-    data = target.encrypt(data_key, context, associated, request.fields.get("padding_scheme"))
+    data = target.encrypt(data_key, context, associated_data, request.fields.get("padding_scheme"))
     if form == "plaintext":
         data["plaintext"] = encode_base64(data_key)
     return Response(data=data)

@@ -116,12 +116,12 @@ def delete_versions(tx: Transaction, key: TransitKey, numbers: range) -> None:
         tx.delete(f"{VERSIONS}{key.id}/{number}")
 
 
-def build_due_path(at: int, name: str) -> str:
+def build_due_path(due_at: int, name: str) -> str:
     """Return the path of a key's entry in the rotation index."""
-    return f"{DUE}{at:016x}/{name}"
+    return f"{DUE}{due_at:016x}/{name}"
 
 
 def parse_due_path(path: str) -> tuple[int, str]:
     """Parse a path relative to `due/` into the rotation time and the key name."""
-    at, _, name = path.partition("/")
-    return int(at, 16), name
+    due_hex, _, name = path.partition("/")
+    return int(due_hex, 16), name

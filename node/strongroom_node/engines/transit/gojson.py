@@ -90,7 +90,7 @@ _CONVERGENT: Final = 3
 
 def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, for_openbao: bool = False) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup for Vault or for OpenBao."""
-    entries = [_encode_version(key, key.first_version + at, version) for at, version in enumerate(stored)]
+    entries = [_encode_version(key, key.first_version + index, version) for index, version in enumerate(stored)]
     readable = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
     policy: dict[str, Any] = {
         "name": name,
@@ -258,8 +258,8 @@ def _read_type(policy: dict[str, Any]) -> KeyType:
 
 def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:
     """Return a version's entry from the keys in use, or else from the archive, which has all versions."""
-    at = number - start
-    entry = archive[at] if 0 <= at < len(archive) else None
+    index = number - start
+    entry = archive[index] if 0 <= index < len(archive) else None
     resolved = policy["keys"].get(str(number)) or entry
     if not isinstance(resolved, dict):
         raise BadRequest(f"the backup lacks version {number}")
@@ -337,8 +337,8 @@ def _read_ec_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
 
 def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if (numbers := entry.get("rsa_key")) is None:
-        half = entry["rsa_public_key"]
-        public = rsa.RSAPublicNumbers(_require_int(half["E"]), _require_int(half["N"])).public_key()
+        public_numbers = entry["rsa_public_key"]
+        public = rsa.RSAPublicNumbers(_require_int(public_numbers["E"]), _require_int(public_numbers["N"])).public_key()
         check_key_type(kind, public)
         return VersionRecord(type=kind.name, public=encode_public_der(public))
     d, (p, q) = _require_int(numbers["D"]), (_require_int(prime) for prime in numbers["Primes"])

@@ -49,10 +49,12 @@ async def _read_imported_version(engine: TransitEngine, request: Request, kind: 
         return parse_public_key(kind, public)
     algorithm = parse_oaep_hash(request.get("hash_function"))
     blob = decode_base64_field(request.get("ciphertext"), "could not decode the ciphertext: ")
-    wrapping = get_wrapping_key(engine)
-    if wrapping is None:
+    wrapping_key = get_wrapping_key(engine)
+    if wrapping_key is None:
         raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
-    stored = await engine.system.run_blocking(lambda: parse_key_material(kind, unwrap_key(wrapping, blob, algorithm)))
+    stored = await engine.system.run_blocking(
+        lambda: parse_key_material(kind, unwrap_key(wrapping_key, blob, algorithm))
+    )
     if public and parse_public_key(kind, public).public != stored.public:
         raise BadRequest("public_key does not match the key in ciphertext")
     return stored
@@ -140,7 +142,7 @@ async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored
 
 
 async def _add_private_key(
-    engine: TransitEngine, name: str, key: TransitKey, number: int, brought: VersionRecord
+    engine: TransitEngine, name: str, key: TransitKey, number: int, imported_version: VersionRecord
 ) -> None:
     """Add the private key to a public-only version, keeping its HMAC key and certificates."""
     with engine.view.transaction() as tx:
@@ -150,9 +152,9 @@ async def _add_private_key(
         stored = load_version_record(tx, before, number)
         if stored.secret:
             raise BadRequest("private key imported, key version cannot be updated")
-        if not brought.secret or brought.public != stored.public:
+        if not imported_version.secret or imported_version.public != stored.public:
             raise BadRequest("the private key does not belong to the public key of this version")
-        put_version(tx, before, number, msgspec.structs.replace(stored, secret=brought.secret))
+        put_version(tx, before, number, msgspec.structs.replace(stored, secret=imported_version.secret))
     await tx.commit()
 
 
@@ -178,8 +180,8 @@ async def derive_ecdh_key(engine: TransitEngine, request: Request) -> Response |
     number = record.select_signing_version(base, int(fields.get("base_key_version", 0)))
     version = cast("ECDSAVersion", engine.get_version(base, number))
     peer = _read_peer_key(peer_text, base.kind)
-    agreed = await engine.system.run_blocking(partial(version.compute_shared_secret, peer))
-    stored = versions.build_symmetric_record(kind, derive_key_bytes(HKDF, agreed, b"", kind.key_bytes))
+    shared_secret = await engine.system.run_blocking(partial(version.compute_shared_secret, peer))
+    stored = versions.build_symmetric_record(kind, derive_key_bytes(HKDF, shared_secret, b"", kind.key_bytes))
     key = engine.get_key(name)
     if key is None:
         new_key = TransitKey(id=generate_key_id(), type=kind.name, created=(engine.now(),), imported=True)

@@ -206,19 +206,21 @@ async def restore_soft_deleted(engine: TransitEngine, request: Request) -> Respo
     return await _set_soft_deleted(engine, request, False, "key was already restored")
 
 
-async def _set_soft_deleted(engine: TransitEngine, request: Request, aside: bool, already: str) -> Response | None:
+async def _set_soft_deleted(
+    engine: TransitEngine, request: Request, is_deleted: bool, unchanged_message: str
+) -> Response | None:
     name = validate_name(request.fields["name"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None:
             return None
-        after = msgspec.structs.replace(before, soft_deleted=aside)
+        after = msgspec.structs.replace(before, soft_deleted=is_deleted)
         if after != before:
             KEYS.put(tx, name, before, after)
     await tx.commit()
     response = Response(data=describe_key(engine, name, after))
     if after == before:
-        response.warn(already)
+        response.warn(unchanged_message)
     return response
 
 

@@ -205,8 +205,10 @@ def trim_versions(key: TransitKey, number: int) -> tuple[TransitKey, range]:
         raise BadRequest("minimum available version cannot be greater than minimum decryption version")
     if number < 1:
         raise BadRequest("minimum available version must be positive")
-    gone = range(key.first_version, number)
-    return msgspec.structs.replace(key, available=number, created=key.created[len(gone) :]), gone
+    trimmed_versions = range(key.first_version, number)
+    return msgspec.structs.replace(
+        key, available=number, created=key.created[len(trimmed_versions) :]
+    ), trimmed_versions
 
 
 def validate_rotation_period(seconds: float) -> int:

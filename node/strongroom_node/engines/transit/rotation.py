@@ -36,18 +36,18 @@ async def rotate_due_keys(engine: TransitEngine) -> float:
     return min((parse_due_path(first)[0] for first in engine.view.walk(DUE, limit=1)), default=math.inf)
 
 
-async def _rotate_key(engine: TransitEngine, at: int, name: str) -> None:
+async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
     """Rotate one key if its index entry is current, or delete the entry if it is stale."""
     key = engine.get_key(name)
     stored = None
     try:
-        if key is not None and key.compute_next_rotation() == at:
+        if key is not None and key.compute_next_rotation() == due_at:
             record.rotate_key(key, engine.now())  # check first: a key at the version limit is retried every minute
             stored = await engine.generate_material(key.kind, key.key_size)
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)
-            if before is None or before.compute_next_rotation() != at:
-                tx.delete(build_due_path(at, name))
+            if before is None or before.compute_next_rotation() != due_at:
+                tx.delete(build_due_path(due_at, name))
             elif stored is not None and stored.type == before.type:
                 put_new_version(tx, name, before, record.rotate_key(before, engine.now()), stored)
         await tx.commit()

@@ -66,11 +66,13 @@ def _decode_item(item: SignItem | VerifyItem) -> tuple[bytes, bytes]:
     return decode_base64_field(item.input, INPUT_INVALID), decode_base64_field(item.context, CONTEXT_INVALID)
 
 
-def _sign_item(key: TransitKey, version: SigningVersion, number: int, how: SignatureOptions, item: SignItem) -> Result:
+def _sign_item(
+    key: TransitKey, version: SigningVersion, number: int, options: SignatureOptions, item: SignItem
+) -> Result:
     data, context = _decode_item(item)
     signer = version.for_context(key, context)
-    signature = signer.sign(data, how)
-    encode = encode_base64url if how.is_jws else encode_base64
+    signature = signer.sign(data, options)
+    encode = encode_base64url if options.is_jws else encode_base64
     result: Result = {"signature": join_versioned(number, encode(signature)), "key_version": number}
     if key.derived:
         result["public_key"] = format_public_key(signer.stored)
@@ -78,19 +80,19 @@ def _sign_item(key: TransitKey, version: SigningVersion, number: int, how: Signa
 
 
 def _verify_item(
-    key: TransitKey, version: SigningVersion, body: str, how: SignatureOptions, item: VerifyItem
+    key: TransitKey, version: SigningVersion, body: str, options: SignatureOptions, item: VerifyItem
 ) -> Result:
     data, context = _decode_item(item)
     try:
-        signature = decode_base64url(body) if how.is_jws else decode_base64(body)
+        signature = decode_base64url(body) if options.is_jws else decode_base64(body)
     except Base64Invalid:
         raise BadRequest("invalid base64 signature value") from None
-    return {"valid": version.for_context(key, context).verify(data, signature, how)}
+    return {"valid": version.for_context(key, context).verify(data, signature, options)}
 
 
 async def sign(engine: TransitEngine, request: Request) -> Response | None:
     """Sign one input or a batch."""
-    how = parse_signature_options(request)
+    options = parse_signature_options(request)
     key = engine.require_usable_key(request.fields["name"], "signing key not found")
     kind = key.kind
     if not kind.signs:
@@ -100,13 +102,13 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     is_slow = kind.is_slow or kind.is_rsa
     if not is_batch(request):
         item = SignItem(input=request.fields.get("input"), context=request.fields.get("context"))
-        job = partial(_sign_item, key, version, number, how, item)
+        job = partial(_sign_item, key, version, number, options, item)
         return Response(data=await run_single(engine, request, job, is_slow=is_slow))
 
     def prepare(item: SignItem) -> Job:
         if item.input is None:
             raise BadRequest("missing input")
-        return partial(_sign_item, key, version, number, how, item)
+        return partial(_sign_item, key, version, number, options, item)
 
     items = parse_items(request, SignItem)
     results, _ = await run_batch(
@@ -124,7 +126,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     return build_batch_response(results)
 
 
-def _prepare_verify(engine: TransitEngine, key: TransitKey, how: SignatureOptions, item: VerifyItem) -> Job:
+def _prepare_verify(engine: TransitEngine, key: TransitKey, options: SignatureOptions, item: VerifyItem) -> Job:
     if not key.kind.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
     number, body = split_versioned(item.signature or "", "signature")
@@ -132,27 +134,27 @@ def _prepare_verify(engine: TransitEngine, key: TransitKey, how: SignatureOption
         raise BadRequest("invalid signature: version is too new")
     if not record.may_decrypt_or_verify(key, number):
         raise BadRequest(TOO_OLD)
-    return partial(_verify_item, key, cast("SigningVersion", engine.get_version(key, number)), body, how, item)
+    return partial(_verify_item, key, cast("SigningVersion", engine.get_version(key, number)), body, options, item)
 
 
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
     """Verify signatures or HMACs. A mismatch is a normal result, not an error."""
-    how = parse_signature_options(request)
+    options = parse_signature_options(request)
     if is_batch(request):
-        return await _verify_batch(engine, request, how)
+        return await _verify_batch(engine, request, options)
     fields = request.fields
     item = VerifyItem(**{name: fields[name] for name in ("input", "context", "signature", "hmac") if name in fields})
     if item.signature is None and item.hmac is None:
         raise BadRequest("neither a 'signature' nor an 'hmac' were given to verify")
     key = engine.require_usable_key(fields["name"], "signature verification key not found")
     if item.signature is not None:
-        job = _prepare_verify(engine, key, how, item)
+        job = _prepare_verify(engine, key, options, item)
         return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_slow))
     job = prepare_verify_mac(engine, key, parse_mac_algorithm(request, "hash_algorithm"), item.input, item.hmac or "")
     return Response(data=await run_single(engine, request, job, is_slow=False))
 
 
-async def _verify_batch(engine: TransitEngine, request: Request, how: SignatureOptions) -> Response:
+async def _verify_batch(engine: TransitEngine, request: Request, options: SignatureOptions) -> Response:
     items = parse_items(request, VerifyItem)
     has_signatures = _is_signature_batch(items)
     key = engine.require_usable_key(request.fields["name"], "signature verification key not found")
@@ -164,7 +166,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, how: SignatureO
         if item.input is None:
             raise BadRequest("missing input")
         if has_signatures:
-            return _prepare_verify(engine, key, how, item)
+            return _prepare_verify(engine, key, options, item)
         return prepare_verify_mac(engine, key, algorithm, item.input, item.hmac or "")
 
     if has_signatures:

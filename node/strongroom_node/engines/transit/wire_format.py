@@ -15,7 +15,7 @@ _START: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(NUMBER_MAX)) - 1}
 
 
 def split_versioned(text: str, description: str) -> tuple[int, str]:
-    """Split a string into its version and base64 body. Raise BadRequest, naming `what`, if it is malformed.
+    """Split a string into its version and base64 body. Raise BadRequest, naming `description`, if it is malformed.
 
     The version must be in canonical form: a sign, a leading zero or a space is rejected.
     """

@@ -79,13 +79,13 @@ def wrap_key(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgo
     )
 
 
-def unwrap_key(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
+def unwrap_key(wrapping_key: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Unwrap a key, in about 3 ms. Raises BadRequest."""
-    size = wrapping.kind.bits // 8
+    size = wrapping_key.kind.bits // 8
     if not size < len(blob) <= WRAPPED_BYTES_MAX:
         raise BadRequest("provided ciphertext is too short" if len(blob) <= size else "provided ciphertext is too long")
     try:
-        ephemeral = cast("rsa.RSAPrivateKey", wrapping.require_private_key()).decrypt(
+        ephemeral = cast("rsa.RSAPrivateKey", wrapping_key.require_private_key()).decrypt(
             blob[:size], build_oaep_padding(algorithm)
         )
     except ValueError:
@@ -115,12 +115,12 @@ def encode_key_material(stored: VersionRecord) -> bytes:
 def parse_key_material(kind: KeyType, secret: bytes) -> VersionRecord:
     """Build a version record from unwrapped key material. Raise BadRequest if it is not a valid key of this type."""
     if kind.family in {KeyFamily.AEAD, KeyFamily.HMAC}:
-        is_right = (
+        is_size_valid = (
             HMAC_KEY_BYTES_MIN <= len(secret) <= HMAC_KEY_BYTES_MAX
             if kind.family is KeyFamily.HMAC
             else len(secret) == kind.key_bytes
         )
-        if not is_right:
+        if not is_size_valid:
             raise BadRequest(f"error importing key: invalid key size {len(secret)} bytes for key type {kind.name}")
         return versions.build_symmetric_record(kind, secret)
     try:

@@ -22,12 +22,12 @@ SDK: Final = "aiobotocore"
 def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     """Create the seal from its stanza, without calling AWS. Raises SealConfigInvalid, also if the SDK is missing."""
     stanza = SealStanza(KIND, settings)
-    checked = read_settings(stanza)
+    parsed_settings = read_settings(stanza)
     if find_spec(SDK) is None:
         raise stanza.build_error(f"the AWS SDK is missing: install it with pip install 'strongroom[{KIND}]'")
     from strongroom_node.seals.awskms.keys import AWSKeyService  # noqa: PLC0415 -- loads the SDK
 
-    return KMSSeal(KIND, AWSKeyService(checked), is_same_key)
+    return KMSSeal(KIND, AWSKeyService(parsed_settings), is_same_key)
 
 
-SEAL: Final = SealType(KIND, "A key of AWS KMS opens the barrier.", create_seal)
+SEAL: Final = SealType(KIND, "Auto-unseal with a key in AWS KMS.", create_seal)

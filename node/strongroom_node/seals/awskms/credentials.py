@@ -23,7 +23,7 @@ class _AssumedRole:
     """An assumed role's credentials as client arguments, and their expiry in Unix seconds."""
 
     arguments: dict[str, str] = field(repr=False)
-    ends: float
+    expires_at: float
 
 
 class KMSCredentialProvider:
@@ -43,7 +43,7 @@ class KMSCredentialProvider:
         settings = self._settings
         if not settings.role_arn:
             return self._get_configured_keys()
-        if self._assumed_role is None or self._assumed_role.ends - self._now() < _REFRESH_MARGIN_SECONDS:
+        if self._assumed_role is None or self._assumed_role.expires_at - self._now() < _REFRESH_MARGIN_SECONDS:
             self._assumed_role = await self._assume_role(connection)
         return self._assumed_role.arguments
 
@@ -51,8 +51,8 @@ class KMSCredentialProvider:
         settings = self._settings
         if not settings.access_key:
             return {}
-        own = {"aws_access_key_id": settings.access_key, "aws_secret_access_key": settings.secret_key}
-        return own | ({"aws_session_token": settings.session_token} if settings.session_token else {})
+        configured_keys = {"aws_access_key_id": settings.access_key, "aws_secret_access_key": settings.secret_key}
+        return configured_keys | ({"aws_session_token": settings.session_token} if settings.session_token else {})
 
     async def _assume_role(self, connection: dict[str, Any]) -> _AssumedRole:
         settings = self._settings
@@ -62,8 +62,10 @@ class KMSCredentialProvider:
             from botocore import UNSIGNED  # noqa: PLC0415 -- the SDK loads on use
 
             token = _read_token(settings.web_identity_token_file)
-            unsigned = connection | {"config": connection["config"].merge(AioConfig(signature_version=UNSIGNED))}
-            async with self._session.create_client("sts", **unsigned) as client:
+            unsigned_connection = connection | {
+                "config": connection["config"].merge(AioConfig(signature_version=UNSIGNED))
+            }
+            async with self._session.create_client("sts", **unsigned_connection) as client:
                 response = await client.assume_role_with_web_identity(**role, WebIdentityToken=token)
         else:
             async with self._session.create_client("sts", **connection, **self._get_configured_keys()) as client:

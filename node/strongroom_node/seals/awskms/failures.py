@@ -9,8 +9,8 @@ from botocore import exceptions
 
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRefused, SealUnavailable, UnwrapFailed
 
-_FOREIGN: Final = frozenset({"IncorrectKeyException", "InvalidCiphertextException"})
-_WAIT: Final = frozenset({
+_WRONG_KEY_CODES: Final = frozenset({"IncorrectKeyException", "InvalidCiphertextException"})
+_RETRYABLE_CODES: Final = frozenset({
     "DependencyTimeoutException", "InternalFailure", "KMSInternalException", "KeyUnavailableException",
     "LimitExceededException", "RequestLimitExceeded", "ServiceUnavailable", "Throttling", "ThrottlingException",
     "TooManyRequestsException",
@@ -28,7 +28,7 @@ _REASONS: Final = {
     "NotFoundException": "there is no such key in this region",
     "UnrecognizedClientException": "the credentials are not recognized",
 }
-_UNANSWERED: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], type[SealError], str], ...]] = (
+_TRANSPORT_ERRORS: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], type[SealError], str], ...]] = (
     (exceptions.ParamValidationError, SealConfigInvalid, "kms_key_id or a role is not in a form that AWS knows"),
     (exceptions.ProfileNotFound, SealRefused, "shared_creds_profile is not in the AWS files"),
     (
@@ -53,9 +53,9 @@ def classify_error(operation: str, error: Exception) -> SealError:
     """Return the seal error for an exception from an AWS operation such as `Encrypt`."""
     if isinstance(error, exceptions.ClientError):
         return _classify_error_response(error)
-    for kinds, meaning, words in _UNANSWERED:
+    for kinds, error_type, reason in _TRANSPORT_ERRORS:
         if isinstance(error, kinds):
-            return meaning(words)
+            return error_type(reason)
     return SealUnavailable(f"{operation} failed: {type(error).__name__}")
 
 
@@ -64,9 +64,9 @@ def _classify_error_response(error: exceptions.ClientError) -> SealError:
     code = str(error.response.get("Error", {}).get("Code", ""))[:_CODE_CHARACTERS_MAX]
     status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
     code = code if code.isascii() and code.isalnum() else str(status)
-    if code in _FOREIGN:
+    if code in _WRONG_KEY_CODES:
         return UnwrapFailed(f"AWS KMS: {code}: the stored key was not wrapped by this key, or was changed")
-    if code in _WAIT or status == 429 or status >= 500:
+    if code in _RETRYABLE_CODES or status == 429 or status >= 500:
         return SealUnavailable(f"AWS returned {operation} with {code}")
     reason = _REASONS.get(code)
     return SealRefused(f"AWS rejected {operation}: {code}" + (f": {reason}" if reason else ""))

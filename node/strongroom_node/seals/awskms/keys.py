@@ -19,7 +19,11 @@ V = TypeVar("V")
 CALL_TIMEOUT_SECONDS: Final = 20.0
 """Timeout for an entire call: possibly the metadata service and assuming a role, then two attempts."""
 
-_ATTEMPT: Final = {"connect_timeout": 5, "read_timeout": 10, "retries": {"mode": "standard", "total_max_attempts": 2}}
+_ATTEMPT_CONFIG: Final = {
+    "connect_timeout": 5,
+    "read_timeout": 10,
+    "retries": {"mode": "standard", "total_max_attempts": 2},
+}
 
 ENCRYPTION_CONTEXT: Final = {"application": "strongroom", "purpose": "seal"}
 """The encryption context, which KMS authenticates. An IAM policy can require it, and CloudTrail logs it."""
@@ -38,7 +42,7 @@ class AWSKeyService:
             self._session.set_config_variable("credentials_file", settings.credentials_file)
         self._credentials = KMSCredentialProvider(self._session, settings)
         self._account = settings.account
-        self._known_region = ""
+        self._cached_region = ""
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
         """Encrypt a data key. Raises SealUnavailable or SealRefused.
@@ -91,10 +95,10 @@ class AWSKeyService:
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 region = await self._resolve_region()
-                connection = {"region_name": region, "config": AioConfig(**_ATTEMPT)}
-                signing = await self._credentials.get_client_arguments(connection)
+                connection = {"region_name": region, "config": AioConfig(**_ATTEMPT_CONFIG)}
+                credentials = await self._credentials.get_client_arguments(connection)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
-                async with self._session.create_client("kms", **connection, **signing, **endpoint) as client:
+                async with self._session.create_client("kms", **connection, **credentials, **endpoint) as client:
                     call = {"Encrypt": client.encrypt, "Decrypt": client.decrypt, "DescribeKey": client.describe_key}
                     response: dict[str, Any] = await call[operation](
                         KeyId=replace_arn_region(KeyId, region), **parameters
@@ -105,11 +109,11 @@ class AWSKeyService:
 
     async def _resolve_region(self) -> str:
         """Return the region from the stanza, the AWS files or the instance metadata, or else Vault's default."""
-        if not self._known_region:
-            self._known_region = self._settings.region or self._session.get_config_variable("region") or ""
-        if not self._known_region:
-            self._known_region = await AioIMDSRegionProvider(self._session).provide() or ""
-        return self._known_region or REGION_DEFAULT
+        if not self._cached_region:
+            self._cached_region = self._settings.region or self._session.get_config_variable("region") or ""
+        if not self._cached_region:
+            self._cached_region = await AioIMDSRegionProvider(self._session).provide() or ""
+        return self._cached_region or REGION_DEFAULT
 
     def __repr__(self) -> str:
         """Show the key ID and the region."""

@@ -72,9 +72,9 @@ def replace_arn_region(key: str, region: str) -> str:
     return ":".join(parts)
 
 
-def is_same_key(one: str, other: str) -> bool:
+def is_same_key(first: str, second: str) -> bool:
     """Return whether two ARNs identify the same key or replicas of it."""
-    return replace_arn_region(one, "") == replace_arn_region(other, "")
+    return replace_arn_region(first, "") == replace_arn_region(second, "")
 
 
 def _check_endpoint(stanza: SealStanza, endpoint: str) -> None:

@@ -42,4 +42,4 @@ def _read_name(stanza: SealStanza, setting: str) -> str:
     return name
 
 
-SEAL: Final = SealType(KIND, "A key in Azure Key Vault opens the barrier.", create_seal)
+SEAL: Final = SealType(KIND, "Auto-unseal with a key in Azure Key Vault.", create_seal)

@@ -22,7 +22,7 @@ _log = structlog.get_logger("seal")
 def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     """Create the seal from its stanza, without calling the HSM. Raises SealConfigInvalid."""
     stanza = SealStanza(KIND, settings)
-    checked = read_settings(stanza)
+    parsed_settings = read_settings(stanza)
     if find_spec("pkcs11") is None:
         raise stanza.build_error(f"python-pkcs11 is missing: install it with pip install 'strongroom[{KIND}]'")
     for name, reason in UNUSED_SETTINGS.items():
@@ -30,7 +30,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
             _log.warning("seal setting has no effect", setting=name, reason=reason)
     from strongroom_node.seals.pkcs11.keys import HSMKeyService  # noqa: PLC0415 -- loads the extra
 
-    return KMSSeal(KIND, HSMKeyService(checked))
+    return KMSSeal(KIND, HSMKeyService(parsed_settings))
 
 
 SEAL: Final = SealType(KIND, "Auto-unseal with a key in an HSM.", create_seal)

@@ -94,12 +94,14 @@ class HSMKeyService:
             with self._open_session(library) as session:
                 return work(session)
         except _MECHANISM_ERRORS as error:
-            raise SealRefused(f"the HSM rejects mechanism or rsa_oaep_hash for this key: {_name(error)}") from None
+            raise SealRefused(
+                f"the HSM rejects mechanism or rsa_oaep_hash for this key: {_get_error_name(error)}"
+            ) from None
         except PKCS11Error as error:
             if library is not None:
                 with suppress(PKCS11Error):
                     library.finalize()  # many libraries reconnect and find new tokens only when they are initialized
-            raise SealUnavailable(f"the HSM is unavailable: {_name(error)}") from None
+            raise SealUnavailable(f"the HSM is unavailable: {_get_error_name(error)}") from None
         finally:
             _library_lock.release()
 
@@ -107,7 +109,7 @@ class HSMKeyService:
         try:
             return pkcs11.lib(self._settings.library)
         except PKCS11Error as error:
-            raise SealUnavailable(f"lib cannot be loaded or initialized: {_name(error)}") from None
+            raise SealUnavailable(f"lib cannot be loaded or initialized: {_get_error_name(error)}") from None
 
     def _open_session(self, library: Any) -> Session:
         """Log in. A rejected PIN is never sent again, because a few more attempts would lock the token."""
@@ -122,7 +124,7 @@ class HSMKeyService:
             try:
                 session: Session = tokens[0].open(rw=settings.needs_write_session, user_pin=settings.pin)
             except _PIN_ERRORS as error:
-                self._pin_error = _name(error)
+                self._pin_error = _get_error_name(error)
             else:
                 return session
         raise SealRefused(f"the HSM rejected pin ({self._pin_error}); correct it and restart the node")
@@ -151,11 +153,13 @@ def _decrypt(session: Session, reference: KeyReference, ciphertext: bytes) -> by
     keys = _find_keys(session, reference, ObjectClass.PRIVATE_KEY)
     key = _select_key(keys, UnwrapFailed("the token lacks the key that wrapped the stored key"))
     reference = replace(reference, mechanism=_choose_mechanism(reference, key))
-    split = _get_nonce_bytes(reference.mechanism)
+    nonce_size = _get_nonce_bytes(reference.mechanism)
     try:
-        return bytes(key.decrypt(ciphertext[split:], **_build_parameters(reference, ciphertext[:split])))
+        return bytes(key.decrypt(ciphertext[nonce_size:], **_build_parameters(reference, ciphertext[:nonce_size])))
     except _DECRYPTION_ERRORS as error:
-        raise UnwrapFailed(f"the stored key was wrapped by another key, or was modified: {_name(error)}") from None
+        raise UnwrapFailed(
+            f"the stored key was wrapped by another key, or was modified: {_get_error_name(error)}"
+        ) from None
 
 
 def _choose_mechanism(reference: KeyReference, key: Any) -> int:
@@ -206,6 +210,6 @@ def _build_parameters(reference: KeyReference, nonce: bytes) -> dict[str, Any]:
     return {"mechanism": Mechanism(reference.mechanism), "mechanism_param": parameter}
 
 
-def _name(error: PKCS11Error) -> str:
+def _get_error_name(error: PKCS11Error) -> str:
     """Return an error's type. Its text may contain a path, and the seal status is unauthenticated."""
     return type(error).__name__

@@ -17,4 +17,4 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     return KMSSeal(KIND, TransitKeyService(read_settings(SealStanza(KIND, settings))))
 
 
-SEAL: Final = SealType(KIND, "The transit engine of another server opens the barrier.", create_seal)
+SEAL: Final = SealType(KIND, "Auto-unseal with the transit engine of another server.", create_seal)

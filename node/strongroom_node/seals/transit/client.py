@@ -15,7 +15,7 @@ CALL_TIMEOUT_SECONDS: Final = 10.0
 RESPONSE_BYTES_MAX: Final = 64 << 10
 """About a hundred times the size of a real response."""
 
-_WORDS_CHARACTERS_MAX: Final = 200
+_ERROR_CHARACTERS_MAX: Final = 200
 _REDIRECTS: Final = frozenset({301, 302, 307, 308})
 _BUSY: Final = frozenset({412, 429, 472, 473})
 
@@ -113,5 +113,5 @@ class TransitClient:
         text = "; ".join(" ".join(error.split()) for error in errors)
         if self._settings.token:
             text = text.replace(self._settings.token, "<token>")
-        text = "".join(char for char in text if char.isprintable())[:_WORDS_CHARACTERS_MAX]
+        text = "".join(char for char in text if char.isprintable())[:_ERROR_CHARACTERS_MAX]
         return f": {text}" if text else ""

@@ -37,9 +37,9 @@ def compute_renewal_delay(lease_seconds: float, *, is_renewable: bool) -> float 
 class TransitTokenRenewer:
     """Renews the token after two thirds of its TTL, for as long as the server allows."""
 
-    def __init__(self, client: RenewalClient, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
+    def __init__(self, client: RenewalClient, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         self._client = client
-        self._pause = pause
+        self._sleep = sleep
 
     async def run(self) -> None:
         """Renew the token until the task is canceled or renewal is no longer possible."""
@@ -51,7 +51,7 @@ class TransitTokenRenewer:
                 if not is_late:
                     log.warning("seal token renewal failed; retrying", reason=str(error))
                 is_late = True
-                await self._pause(RETRY_SECONDS)
+                await self._sleep(RETRY_SECONDS)
                 continue
             except (SealRefused, TransitRequestRejected) as error:
                 if was_renewed:
@@ -68,7 +68,7 @@ class TransitTokenRenewer:
             if is_late:
                 log.info("seal token renewed")
             is_late, was_renewed = False, True
-            await self._pause(seconds)
+            await self._sleep(seconds)
 
 
 def _parse_lease(response: TransitResponse) -> tuple[float, bool]:

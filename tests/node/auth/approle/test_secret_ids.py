@@ -37,7 +37,7 @@ async def test_accessor_is_not_valid_for_another_role(roles):
     await roles.role()
     await roles.role("other")
     data = await roles.body("update", "role/web/secret-id")
-    prefix = roles.engine.get_role("web").folder
+    prefix = roles.engine.get_role("web").secret_id_prefix
     for accessor in (data["secret_id_accessor"], f"../{prefix}/{data['secret_id_accessor']}", "", "/"):
         with pytest.raises((NotFound, BadRequest)):
             await roles.request("update", "role/other/secret-id-accessor/destroy", {"secret_id_accessor": accessor})

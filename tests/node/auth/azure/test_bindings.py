@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.auth.azure.bindings import VIRTUAL_MACHINES, NamedResource, is_same, select_confirmed_fields
+from strongroom_node.auth.azure.bindings import VIRTUAL_MACHINES, NamedResource, is_same_name, select_confirmed_fields
 from strongroom_node.auth.azure.tenant import IdentityClaims
 
 NAMES = st.text("aA2_", min_size=1, max_size=2)
@@ -20,6 +20,6 @@ def test_a_machine_is_confirmed_only_if_one_claim_has_all_of_its_names(named, fi
 
 
 def test_case_insensitive_comparison_does_not_use_unicode_folding():
-    assert is_same("Über", "üBER")
-    assert not is_same("\N{KELVIN SIGN}ey", "key")
-    assert not is_same("maße", "masse")
+    assert is_same_name("Über", "üBER")
+    assert not is_same_name("\N{KELVIN SIGN}ey", "key")
+    assert not is_same_name("maße", "masse")

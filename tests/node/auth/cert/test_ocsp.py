@@ -119,7 +119,7 @@ async def test_ocsp_response_is_cached_for_an_hour(authority, cert, server):
         server.answers.clear()
         server.answer("POST", "ocsp", authority.answer(other))
         assert await cert.login(other)
-    assert len(cert.engine.answers._statuses) == 1
+    assert len(cert.engine.ocsp_cache._statuses) == 1
 
 
 async def test_a_good_response_must_be_recent_enough(authority, can_log_in):

@@ -131,7 +131,7 @@ async def test_delta_indirect_and_partial_crls_are_rejected(cert, authority, ser
     for crl, message in rejected:
         with pytest.raises(BadRequest, match=message):
             await cert.request("update", "crls/one", {"crl": to_pem(crl)})
-        cert.engine.lists_due.clear()
+        cert.engine.crl_refresh_times.clear()
         await ENGINE.periodic(cert.engine)
         assert await cert.login(bob)
         with pytest.raises(BadRequest, match="no chain matching"):
@@ -189,7 +189,7 @@ async def test_only_a_newer_crl_of_the_same_issuer_replaces_the_stored_one(cert,
         server.answer("GET", "crl", body)
     await cert.request("update", "crls/one", {"url": f"{server.address}/v1/crl"})
     for _ in range(2):
-        cert.engine.lists_due.clear()
+        cert.engine.crl_refresh_times.clear()
         await ENGINE.periodic(cert.engine)
         with pytest.raises(BadRequest, match="no chain matching"):
             await cert.login(ann)

@@ -33,7 +33,7 @@ async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one_of
             (authority.revoke(new, days=3), [new], [old]),
         ):
             server.answers["GET", "/crl"] = [Answer(200, served, {})]
-            cert.engine.lists_due.clear()
+            cert.engine.crl_refresh_times.clear()
             await revocation.refresh_crls(cert.engine)
             for client in revoked:
                 with pytest.raises(BadRequest, match="no chain matching"):

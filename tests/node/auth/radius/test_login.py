@@ -122,7 +122,7 @@ async def test_login_failures_map_to_distinct_errors(radius, fake, monkeypatch):
         await radius.use(fake, **settings)
         with pytest.raises(BadRequest, match="did not respond"):
             await radius.login("ann", "ann-pw")
-    assert radius.engine.waiting == 0
+    assert radius.engine.logins_in_flight == 0
     monkeypatch.setattr(login, "LOGINS_IN_FLIGHT_MAX", 0)
     with pytest.raises(Unavailable):
         await radius.login("ann", "ann-pw")

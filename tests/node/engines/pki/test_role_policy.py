@@ -216,11 +216,11 @@ def test_uri_sans_must_match_allowed_uri_sans():
 
 def test_other_sans_serial_numbers_and_user_ids_must_be_allowed():
     role = {"allowed_other_sans": ("1.2.3;UTF8:a*",), "allowed_serial_numbers": ("7*",), "allowed_user_ids": ("Ann",)}
-    assert approve(role, others=("1.2.3;UTF8:ab",), serial_number="77", user_ids=("ann",)).user_ids == ("ann",)
-    assert find_rejection(role, others=("1.2.4;UTF8:ab",))[0] == "other SAN OID 1.2.4 not allowed by this role"
-    assert find_rejection(role, others=("1.2.3;UTF8:b",))[0] == "other SAN b not allowed for OID 1.2.3 by this role"
-    assert approve({"allowed_other_sans": ("*",)}, others=("9.9;UTF8:z",))
-    assert find_rejection(others=("1.2.3;UTF8:ab",))[1] == "allowed_other_sans"
+    assert approve(role, other_sans=("1.2.3;UTF8:ab",), serial_number="77", user_ids=("ann",)).user_ids == ("ann",)
+    assert find_rejection(role, other_sans=("1.2.4;UTF8:ab",))[0] == "other SAN OID 1.2.4 not allowed by this role"
+    assert find_rejection(role, other_sans=("1.2.3;UTF8:b",))[0] == "other SAN b not allowed for OID 1.2.3 by this role"
+    assert approve({"allowed_other_sans": ("*",)}, other_sans=("9.9;UTF8:z",))
+    assert find_rejection(other_sans=("1.2.3;UTF8:ab",))[1] == "allowed_other_sans"
     assert find_rejection(serial_number="7")[1] == "allowed_serial_numbers"
     assert find_rejection(role, user_ids=("bob",))[0] == "user_id bob is not allowed by this role"
 
@@ -296,7 +296,7 @@ def test_name_just_outside_of_what_the_role_allows_is_rejected(fields, name, dis
         ("names", "ann@b.example.com", "ann@evil.org"),
         ("addresses", "10.0.0.1", "11.0.0.1"),
         ("uris", "spiffe://x/a", "spiffe://y/a"),
-        ("others", "1.2.3;UTF8:a", "1.2.3;UTF8:b"),
+        ("other_sans", "1.2.3;UTF8:a", "1.2.3;UTF8:b"),
         ("user_ids", "ann", "bob"),
     ],
 )

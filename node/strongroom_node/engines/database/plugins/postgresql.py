@@ -330,18 +330,18 @@ def _is_unreachable(error: PostgresError) -> bool:
 
 def _convert_error(error: PostgresError, change: UserChange | None, username: str) -> Exception:
     code = str(error.sqlstate)
-    written, public_values, secrets = (
+    written, safe_words, secrets = (
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
     )
-    server_message = str(
-        error.message or error
-    )  # asyncpg raises some itself: a lost connection has neither message nor severity
+    # asyncpg raises some errors itself: a lost connection has neither message nor severity.
+    server_message = str(error.message or error)
     wants_plaintext = code == _INTERNAL_ERROR and "plaintext password" in server_message.lower()  # Neon
     if code in _HAS_DETAIL and error.detail:
         server_message += f": {error.detail}"
     elif code == _TOO_LARGE:
         server_message += "; grant privileges to a group role once, and that role to the users"
-    text = f"{error.severity or 'ERROR'}: {redact_message(server_message, written, public_values, secrets)} (SQLSTATE {code})"
+    redacted_message = redact_message(server_message, written, safe_words, secrets)
+    text = f"{error.severity or 'ERROR'}: {redacted_message} (SQLSTATE {code})"
     if wants_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")
     if username and (login_error := _classify_login_error(error, server_message)):

@@ -57,7 +57,7 @@ def _warn_of_duplicate_claims(engine: IdentityEngine, provider: OIDCProvider) ->
             if claim in scopes_by_claim:
                 yield (
                     f'scopes "{scopes_by_claim[claim]}" and "{name}" both set the claim "{claim}": '
-                    'request only one of them'
+                    "request only one of them"
                 )
             scopes_by_claim.setdefault(claim, name)
 
@@ -151,7 +151,7 @@ _LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
 _CLIENT: Final = {"allowed_client_id": Text("List only the providers that this client may use.", query=True)}
 
 PATHS = (
-    replace(_LIST_PATH, fields={**_LISTED.fields, **_CLIENT}),
+    replace(_LIST_PATH, fields={**_LIST_PATH.fields, **_CLIENT}),
     _ITEM_PATH,
     Path(
         "oidc/provider/{name}/.well-known/openid-configuration",

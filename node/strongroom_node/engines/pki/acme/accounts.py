@@ -88,11 +88,16 @@ def _parse_contacts(data: dict[str, Any]) -> tuple[str, ...]:
     if (
         not isinstance(raw_contacts, list)
         or len(raw_contacts) > CONTACTS_MAX
-        or not all(isinstance(each, str) for each in raw_contacts)
+        or not all(isinstance(contact, str) for contact in raw_contacts)
     ):
         raise ACMEProblem("malformed", f"contact must be a list of at most {CONTACTS_MAX} URLs")
-    for each in raw_contacts:
-        if not each.startswith("mailto:") or "@" not in each or len(each) > CONTACT_CHARACTERS_MAX or "," in each:
+    for contact in raw_contacts:
+        if (
+            not contact.startswith("mailto:")
+            or "@" not in contact
+            or len(contact) > CONTACT_CHARACTERS_MAX
+            or "," in contact
+        ):
             raise ACMEProblem("unsupportedContact", "each contact must be a single mailto: address")
     return tuple(raw_contacts)
 
@@ -140,14 +145,14 @@ async def read_or_update_account(call: ACMERequest) -> Response:
 
 async def roll_over_key(call: ACMERequest) -> Response:
     """Roll over an account's key (RFC 8555, section 7.3.5). The new key signs the inner JWS."""
-    inner = parse_jws(call.data)
-    key, data = parse_jwk(inner.header.get("jwk")), inner.decode_payload()
-    verify_signature(inner, key)
+    inner_jws = parse_jws(call.data)
+    key, data = parse_jwk(inner_jws.header.get("jwk")), inner_jws.decode_payload()
+    verify_signature(inner_jws, key)
     account_url = f"{call.base}/account/{call.account_id}"
     if (
         call.account is None
         or data.get("account") != account_url
-        or inner.header.get("url") != f"{call.base}/key-change"
+        or inner_jws.header.get("url") != f"{call.base}/key-change"
     ):
         raise ACMEProblem("malformed", "the inner request is not for this account")
     if parse_jwk(data.get("oldKey")).thumbprint() != call.account.thumbprint:

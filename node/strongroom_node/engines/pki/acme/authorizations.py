@@ -30,7 +30,7 @@ def _load_authorization(call: ACMERequest) -> tuple[str, Authorization]:
 
 
 def _describe_challenge(call: ACMERequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
-    was_tried = authorization.tried == kind
+    was_tried = authorization.attempted_challenge == kind
     document: dict[str, Any] = {
         "type": kind,
         "url": f"{call.base}/challenge/{name}/{kind}",
@@ -49,7 +49,9 @@ async def read_or_deactivate_authorization(call: ACMERequest) -> Response:
     name, authorization = _load_authorization(call)
     if call.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
         authorization = await _update_authorization(call, name, authorization, status="deactivated")
-    kinds = (authorization.tried,) if authorization.status == "valid" else list_challenge_types(authorization)
+    kinds = (
+        (authorization.attempted_challenge,) if authorization.status == "valid" else list_challenge_types(authorization)
+    )
     return build_json_response(
         call,
         {
@@ -82,7 +84,7 @@ async def handle_challenge(call: ACMERequest) -> Response:
         raise ACMEProblem("notFound", "the authorization has no such challenge")
     if authorization.status == "pending":
         proof = ChallengeProof(authorization.token, f"{authorization.token}.{call.key.thumbprint()}")
-        changes: dict[str, Any] = {"status": "valid", "tried": kind}
+        changes: dict[str, Any] = {"status": "valid", "attempted_challenge": kind}
         try:
             await validate_challenge(kind, authorization.identifier, proof, call.config, call.request.remote_address)
             changes["validated"] = call.engine.now()

@@ -41,7 +41,7 @@ TLS_PORT: Final = 443
 _ALPN: Final = "acme-tls/1"
 _PROOF: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 
-_running: Final[dict[str, Counter[str]]] = {}
+_in_flight: Final[dict[str, Counter[str]]] = {}
 """The validations in flight, by namespace ID and client address."""
 
 
@@ -57,10 +57,10 @@ async def validate_challenge(
 ) -> None:
     """Validate a challenge, retrying once. Raise a Problem that names the failure but never the content received."""
     namespace_id = CURRENT_NAMESPACE_ID.get()
-    running = _running.setdefault(namespace_id, Counter())
-    if running.total() >= VALIDATIONS_MAX or running[client] >= VALIDATIONS_PER_ADDRESS_MAX:
+    in_flight = _in_flight.setdefault(namespace_id, Counter())
+    if in_flight.total() >= VALIDATIONS_MAX or in_flight[client] >= VALIDATIONS_PER_ADDRESS_MAX:
         raise ACMEProblem("rateLimited", "too many validations are in progress; try again later")
-    running[client] += 1
+    in_flight[client] += 1
     try:
         for number in range(ATTEMPTS_MAX):
             try:
@@ -73,11 +73,11 @@ async def validate_challenge(
             else:
                 return
     finally:
-        running[client] -= 1
-        if not running[client]:
-            del running[client]
-        if not running:
-            del _running[namespace_id]
+        in_flight[client] -= 1
+        if not in_flight[client]:
+            del in_flight[client]
+        if not in_flight:
+            del _in_flight[namespace_id]
 
 
 def _convert_to_problem(error: Exception, name: str) -> ACMEProblem:
@@ -274,8 +274,10 @@ def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> b
         digest = bytes(asn1.decode_der(asn1.TLV, proof_extension.value.value).data)
     except (x509.ExtensionNotFound, *UNREADABLE):
         return False
-    is_right = digest == hashlib.sha256(proof.authorization.encode()).digest()
-    return is_right and proof_extension.critical and [str(each.value).lower() for each in names] == [name.lower()]
+    is_digest_correct = digest == hashlib.sha256(proof.authorization.encode()).digest()
+    return (
+        is_digest_correct and proof_extension.critical and [str(san.value).lower() for san in names] == [name.lower()]
+    )
 
 
 _VALIDATORS: Final = {"http-01": _validate_http_01, "dns-01": _validate_dns_01, "tls-alpn-01": _validate_tls_alpn_01}

@@ -90,14 +90,14 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Update the ACME settings that the request provides."""
 
-    def decide(before: Config | None, config_request: Request) -> Config:
+    def apply_fields(before: Config | None, config_request: Request) -> Config:
         before = before or Config()
         return validate_config(
             engine,
             apply_request_fields(before, config_request, max_ttl=int(config_request.get("max_ttl", before.max_ttl))),
         )
 
-    config = await CONFIG.change(engine, request, decide)
+    config = await CONFIG.change(engine, request, apply_fields)
     with engine.view.transaction() as tx:
         if tx.get(SECRET) is None:
             tx.put(SECRET, random_bytes(SECRET_BYTES))
@@ -117,8 +117,8 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 def validate_config(engine: PKIEngine, config: Config) -> Config:
     """Validate the ACME configuration and return it normalized. Raises BadRequest."""
     if config.eab_policy not in EAB_POLICIES:
-        valid = ", ".join(f"'{policy}'" for policy in EAB_POLICIES)
-        raise BadRequest(f"invalid eab policy name provided, valid values are {valid}")
+        valid_policies = ", ".join(f"'{policy}'" for policy in EAB_POLICIES)
+        raise BadRequest(f"invalid eab policy name provided, valid values are {valid_policies}")
     policy, role = config.default_directory_policy, config.default_directory_policy.removeprefix("role:")
     if policy not in {VERBATIM, "forbid"} and not policy.startswith("role:"):
         raise BadRequest("default_directory_policy must be sign-verbatim, forbid or role:<name>")
@@ -173,7 +173,7 @@ _CONFIG: Final[dict[str, Field]] = {
 
 def _build_paths() -> Iterator[Path]:
     role, issuer = {"role": Text("Name of the role.")}, {"issuer_ref": Text("ID or name of the issuer.")}
-    work = {
+    acme_handlers = {
         "new-order": orders.new_order,
         "orders": orders.list_orders,
         "order/{order_id}": orders.read_order,
@@ -186,21 +186,25 @@ def _build_paths() -> Iterator[Path]:
         "revoke-cert": revocation.revoke,
     }
     handlers = {"new-account": require_jws(accounts.new_account, with_key=True)}
-    handlers |= {pattern: require_jws(each) for pattern, each in work.items()}
+    handlers |= {pattern: require_jws(acme_handler) for pattern, acme_handler in acme_handlers.items()}
     for prefix, fields in (
         ("acme/", {}),
         ("roles/{role}/acme/", role),
         ("issuer/{issuer_ref}/acme/", issuer),
         ("issuer/{issuer_ref}/roles/{role}/acme/", {**issuer, **role}),
     ):
-        open_to_all: dict[str, Any] = {"fields": fields, "unauthenticated": True}
-        yield Path(f"{prefix}directory", read=read_directory, help="Read the ACME directory.", **open_to_all)
-        yield Path(f"{prefix}new-nonce", read=read_nonce, head=head_nonce, help="Get a nonce.", **open_to_all)
+        unauthenticated_options: dict[str, Any] = {"fields": fields, "unauthenticated": True}
+        yield Path(
+            f"{prefix}directory", read=read_directory, help="Read the ACME directory.", **unauthenticated_options
+        )
+        yield Path(
+            f"{prefix}new-nonce", read=read_nonce, head=head_nonce, help="Get a nonce.", **unauthenticated_options
+        )
         yield Path(
             f"{prefix}renewal-info/{{certificate}}",
             read=revocation.renewal_info,
             help="Read a certificate's renewal information (ARI).",
-            **open_to_all,
+            **unauthenticated_options,
         )
         for pattern, handler in handlers.items():
             yield Path(

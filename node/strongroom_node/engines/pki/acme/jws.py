@@ -101,13 +101,13 @@ def verify_eab(document: object, secret: bytes, key: Key, url: str) -> None:
     if not isinstance(document, dict):
         raise ACMEProblem("malformed", "externalAccountBinding is not an object")
     binding = parse_jws(document)
-    is_right = (
+    is_valid = (
         binding.header.get("alg") == "HS256"
         and binding.header.get("url") == url
         and "nonce" not in binding.header
         and _is_signed(binding, "HS256", OctKey.import_key(secret))
     )
-    if not is_right or not hmac.compare_digest(parse_jwk(binding.decode_payload()).thumbprint(), key.thumbprint()):
+    if not is_valid or not hmac.compare_digest(parse_jwk(binding.decode_payload()).thumbprint(), key.thumbprint()):
         raise ACMEProblem(
             "unauthorized", "the external account binding is not signed by its key, or not for this account"
         )

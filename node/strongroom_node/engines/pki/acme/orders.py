@@ -108,8 +108,12 @@ def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     if not isinstance(raw_identifiers, list) or not 0 < len(raw_identifiers) <= IDENTIFIERS_MAX:
         raise ACMEProblem("malformed", f"an order must have 1 to {IDENTIFIERS_MAX} identifiers")
     parsed = []
-    for each in raw_identifiers:
-        kind, value = (each.get("type"), each.get("value")) if isinstance(each, dict) else (None, None)
+    for raw_identifier in raw_identifiers:
+        kind, value = (
+            (raw_identifier.get("type"), raw_identifier.get("value"))
+            if isinstance(raw_identifier, dict)
+            else (None, None)
+        )
         if not isinstance(kind, str) or kind not in {"dns", "ip"}:
             raise ACMEProblem("unsupportedIdentifier", "identifiers must be of type dns or ip")
         address = canonicalize_ip_address(value) if isinstance(value, str) else ""
@@ -130,8 +134,8 @@ async def _evaluate_order(
 ) -> ApprovedRequest:
     """Check an order against the directory's role. Raises a Problem of the given type."""
     _, role, issuer = resolve_directory_role(call.request, call.engine, call.config)
-    names = tuple(each.value for each in identifiers if each.type == "dns")
-    addresses = tuple(each.value for each in identifiers if each.type == "ip")
+    names = tuple(identifier.value for identifier in identifiers if identifier.type == "dns")
+    addresses = tuple(identifier.value for identifier in identifiers if identifier.type == "ip")
     cert_request = CertificateRequest(
         common_name=cert_request.common_name,
         key=cert_request.key,
@@ -176,8 +180,8 @@ def _describe_order(call: ACMERequest, name: str, order: Order) -> dict[str, Any
     document: dict[str, Any] = {
         "status": compute_status(call.engine, order),
         "expires": format_timestamp(order.expires),
-        "identifiers": [{"type": each.type, "value": each.value} for each in order.identifiers],
-        "authorizations": [f"{call.base}/authorization/{each}" for each in order.authorizations],
+        "identifiers": [{"type": identifier.type, "value": identifier.value} for identifier in order.identifiers],
+        "authorizations": [f"{call.base}/authorization/{identifier}" for identifier in order.authorizations],
         "finalize": f"{call.base}/order/{name}/finalize",
     }
     times = {"notBefore": order.not_before, "notAfter": order.not_after}
@@ -192,7 +196,7 @@ def compute_status(engine: PKIEngine, order: Order) -> str:
     if order.serial:
         return "valid"
     authorizations = [AUTHORIZATIONS.get(engine.view, name) for name in order.authorizations]
-    statuses = {"invalid" if each is None else each.status for each in authorizations}
+    statuses = {"invalid" if authorization is None else authorization.status for authorization in authorizations}
     if order.expires <= engine.now() or not statuses <= {"pending", "valid"}:
         return "invalid"
     return "ready" if statuses == {"valid"} else "pending"
@@ -229,9 +233,11 @@ async def finalize_order(call: ACMERequest) -> Response:
     cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
     allowed = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
-    by, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
-    issued, store = await call.engine.run_steps(by.signer.private, sign_certificate(by, role, allowed, csr.key, names))
-    done = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
+    signing_issuer, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
+    issued, store = await call.engine.run_steps(
+        signing_issuer.signer.private, sign_certificate(signing_issuer, role, allowed, csr.key, names)
+    )
+    finalized_order = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
     key = f"{call.account_id}/{name}"
     with call.engine.view.transaction() as tx:
         account = ACCOUNTS.get(tx, call.account_id)
@@ -240,19 +246,19 @@ async def finalize_order(call: ACMERequest) -> Response:
         if account.status != "valid":
             raise ACMEProblem("unauthorized", f"the account is {account.status}")
         store(tx)
-        ORDERS.put(tx, key, order, done)
+        ORDERS.put(tx, key, order, finalized_order)
         untrack_open_order(tx, key, order.expires)
         cancel_deletion(tx, f"order/{key}", order.expires)
         schedule_deletion(tx, f"order/{key}", order.expires + ORDER_RETENTION_SECONDS)
         cancel_deletion(tx, f"account/{call.account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         if order.quota:
             QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
-        if not account.binding and not account.until:
+        if not account.binding and not account.last_not_after:
             QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
-        until = max(account.until, issued.ends)
-        ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, until=until))
+        last_not_after = max(account.last_not_after, issued.not_after)
+        ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, last_not_after=last_not_after))
     await tx.commit()
-    return build_json_response(call, _describe_order(call, name, done), location=f"{call.base}/order/{name}")
+    return build_json_response(call, _describe_order(call, name, finalized_order), location=f"{call.base}/order/{name}")
 
 
 async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
@@ -267,8 +273,8 @@ async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
     except BadRequest as error:
         raise ACMEProblem("badCSR", "; ".join(error.messages)) from None
     common = csr.subject.get_all(NameOID.COMMON_NAME)
-    csr_names = {canonicalize_ip_address(each) or each.lower() for each in (*sans.names, *sans.addresses, *common)}
-    if csr_names != {each.value for each in order.identifiers} or sans.uris or sans.others or sans.unsupported:
+    csr_names = {canonicalize_ip_address(name) or name.lower() for name in (*sans.names, *sans.addresses, *common)}
+    if csr_names != {name.value for name in order.identifiers} or sans.uris or sans.other_sans or sans.unsupported:
         raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
     if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
         raise ACMEProblem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
@@ -287,8 +293,8 @@ async def read_certificate(call: ACMERequest) -> Response:
         raise ACMEProblem("notFound", "the order has no certificate")
     stored = pki_records.decode_certificate(packed)
     has_issuer = stored.issuer in call.engine.get_issuer_directory().names
-    above = format_chain(call.engine, call.engine.get_issuer(stored.issuer)) if has_issuer else []
-    text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *above]) + "\n"
+    chain = format_chain(call.engine, call.engine.get_issuer(stored.issuer)) if has_issuer else []
+    text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *chain]) + "\n"
     return Response(
         raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"), headers=build_headers(call)
     )

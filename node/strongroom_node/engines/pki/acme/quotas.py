@@ -74,4 +74,4 @@ def select_order_quota(account: ACMEAccount) -> str:
     """
     if account.binding:
         return ""
-    return _LATER_ORDERS if account.until else _FIRST_ORDERS
+    return _LATER_ORDERS if account.last_not_after else _FIRST_ORDERS

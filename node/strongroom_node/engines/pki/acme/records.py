@@ -63,7 +63,7 @@ class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     status: str = "valid"
     contact: tuple[str, ...] = ()
     binding: str = ""
-    until: int = 0
+    last_not_after: int = msgspec.field(name="until", default=0)
     """The latest expiry of its certificates; 0 if it has none, or if an earlier release wrote the record."""
     revoked: int = 0
     """When an operator revoked the account; 0 if it is not revoked."""
@@ -110,7 +110,7 @@ class Authorization(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     expires: int
     is_wildcard: bool = False
     status: str = "pending"
-    tried: str = ""
+    attempted_challenge: str = msgspec.field(name="tried", default="")
     validated: int = 0
     error: dict[str, str | int] = {}
 
@@ -160,10 +160,10 @@ def cancel_deletion(tx: Transaction, path: str, expires: int) -> None:
     tx.delete(f"{DUE}{expires:010x}/{path}")
 
 
-def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, life: int) -> tuple[list[str], int]:
+def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, max_ttl: int) -> tuple[list[str], int]:
     """Delete one page of accounts whose last certificate expired more than `buffer` seconds ago.
 
-    Returns the account IDs scanned and the number deleted. An unknown expiry is set to `life` seconds from now, the
+    Returns the account IDs scanned and the number deleted. An unknown expiry is set to `max_ttl` seconds from now, the
     maximum certificate TTL.
     """
     names, removed = tx.walk(ACCOUNTS.folder.rstrip("/"), after, ACCOUNTS_MAX), 0
@@ -171,9 +171,9 @@ def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, 
         account = ACCOUNTS.get(tx, name)
         if account is None:
             continue
-        if not account.until:
-            ACCOUNTS.put(tx, name, account, msgspec.structs.replace(account, until=now + life))
-        elif account.until + buffer < now:
+        if not account.last_not_after:
+            ACCOUNTS.put(tx, name, account, msgspec.structs.replace(account, last_not_after=now + max_ttl))
+        elif account.last_not_after + buffer < now:
             tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
             ACCOUNTS.put(tx, name, account, None)
             removed += 1
@@ -182,8 +182,8 @@ def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, 
 
 async def delete_due_records(engine: PKIEngine) -> float:
     """Delete expired orders, authorizations and nonces, and unused accounts. Return the next expiry."""
-    last, is_more = f"{engine.now():010x}", True
-    while is_more:
+    last, has_more = f"{engine.now():010x}", True
+    while has_more:
         with engine.view.transaction() as tx:
             keys = [key for key in tx.walk(DUE.rstrip("/"), limit=DUE_MAX) if key < last]
             for key in keys:
@@ -193,5 +193,5 @@ async def delete_due_records(engine: PKIEngine) -> float:
                 tx.delete(DUE + key)
                 tx.delete(path)
         await tx.commit()
-        is_more = len(keys) == DUE_MAX
+        has_more = len(keys) == DUE_MAX
     return min((int(first[:10], 16) + 1 for first in engine.view.walk(DUE, limit=1)), default=math.inf)

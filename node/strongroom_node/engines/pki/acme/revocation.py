@@ -74,11 +74,11 @@ async def renewal_info(engine: PKIEngine, request: Request) -> Response:
         match, issuer = None, b""
     if match is None or decode_authority_key_id(match[0].extensions) != issuer:
         return build_problem_response(engine, ACMEProblem("notFound", "there is no such certificate"))
-    begins, not_after = (
-        int(each.timestamp()) for each in (match[0].not_valid_before_utc, match[0].not_valid_after_utc)
+    not_before, not_after = (
+        int(time.timestamp()) for time in (match[0].not_valid_before_utc, match[0].not_valid_after_utc)
     )
-    start, end = not_after - (not_after - begins) // 3, not_after - (not_after - begins) // 12
+    start, end = not_after - (not_after - not_before) // 3, not_after - (not_after - not_before) // 12
     if engine.view.index_of(REVOKED + format_serial_key(match[0].serial_number)):
-        start, end = begins, begins + 1
+        start, end = not_before, not_before + 1
     window = {"suggestedWindow": {"start": format_timestamp(start), "end": format_timestamp(end)}}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

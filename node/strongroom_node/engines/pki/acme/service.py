@@ -97,19 +97,19 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
 _ANY: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
 
 
-def require_jws(work: ACMEHandler, *, with_key: bool = False) -> Handler:
+def require_jws(handler: ACMEHandler, *, with_key: bool = False) -> Handler:
     """Wrap a handler with JWS authentication. Set `with_key` if requests carry a `jwk` instead of a `kid`."""
 
-    async def answer(engine: PKIEngine, request: Request) -> Response:
+    async def handle(engine: PKIEngine, request: Request) -> Response:
         build_directory_url(engine, "")
         try:
-            return await work(await _authenticate(engine, request, with_key=with_key))
+            return await handler(await _authenticate(engine, request, with_key=with_key))
         except ACMEProblem as problem:
             return build_problem_response(engine, problem)
         except BadRequest as error:
             return build_problem_response(engine, ACMEProblem("malformed", "; ".join(error.messages)))
 
-    return answer
+    return handle
 
 
 def build_problem_response(engine: PKIEngine, problem: ACMEProblem) -> Response:
@@ -141,19 +141,19 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
     has authorized the request, so that an unauthenticated client cannot write to the replicated log.
     """
     directory = get_directory_path(request)
-    base, sent = build_directory_url(engine, directory), parse_jws(request.fields)
-    if ("jwk" in sent.header) == ("kid" in sent.header):
+    base, jws = build_directory_url(engine, directory), parse_jws(request.fields)
+    if ("jwk" in jws.header) == ("kid" in jws.header):
         raise ACMEProblem("malformed", "the header must have either jwk or kid")
-    if with_key != ("jwk" in sent.header) and not request.relative.endswith("/revoke-cert"):
+    if with_key != ("jwk" in jws.header) and not request.relative.endswith("/revoke-cert"):
         raise ACMEProblem("malformed", f"this request must have {'jwk' if with_key else 'kid'} in its header")
     account_id, account = "", None
-    if "kid" in sent.header:
-        account_id, account = _load_account(engine, str(sent.header["kid"]), base, directory)
-    nonce = str(sent.header.get("nonce", ""))
+    if "kid" in jws.header:
+        account_id, account = _load_account(engine, str(jws.header["kid"]), base, directory)
+    nonce = str(jws.header.get("nonce", ""))
     _check_nonce(engine, engine.view, nonce)  # before the signature, which costs more
-    key = parse_jwk(sent.header["jwk"] if account is None else account.key)
-    verify_signature(sent, key)
-    if sent.header.get("url") != f"{engine.get_cluster_config().path}/{request.relative}":
+    key = parse_jwk(jws.header["jwk"] if account is None else account.key)
+    verify_signature(jws, key)
+    if jws.header.get("url") != f"{engine.get_cluster_config().path}/{request.relative}":
         raise ACMEProblem("unauthorized", "the header's url does not match the request URL")
     call = ACMERequest(
         engine,
@@ -161,7 +161,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
         load_acme_config(engine),
         directory,
         base,
-        sent.decode_payload(),
+        jws.decode_payload(),
         key,
         nonce,
         account_id,

@@ -32,13 +32,13 @@ def may_connect(
     except ValueError:
         return False
     excluded = parse_blocks(excluded)
-    if excluded and any(is_address_allowed(str(each), excluded) for each in _expand_embedded_ipv4(ip)):
+    if excluded and any(is_address_allowed(str(candidate), excluded) for candidate in _expand_embedded_ipv4(ip)):
         return False
     if not is_address_allowed(str(ip), parse_blocks(permitted)):
         return False
     if allowed and is_address_allowed(str(ip), allowed):
         return True
-    return not any(_is_restricted(each) for each in _expand_embedded_ipv4(ip))
+    return not any(_is_restricted(candidate) for candidate in _expand_embedded_ipv4(ip))
 
 
 def _expand_embedded_ipv4(address: IPv4Address | IPv6Address) -> list[IPv4Address | IPv6Address]:
@@ -46,7 +46,9 @@ def _expand_embedded_ipv4(address: IPv4Address | IPv6Address) -> list[IPv4Addres
     addresses = [address]
     if isinstance(address, IPv6Address):
         addresses += [
-            each for each in (address.ipv4_mapped, address.sixtofour, *(address.teredo or ())) if each is not None
+            candidate
+            for candidate in (address.ipv4_mapped, address.sixtofour, *(address.teredo or ()))
+            if candidate is not None
         ]
         if any(address in network for network in _TRANSLATED) or int(address) >> 32 == 0:
             addresses.append(IPv4Address(int(address) & 0xFFFF_FFFF))

@@ -45,7 +45,7 @@ def _resolve_ca(engine: PKIEngine, request: Request) -> str:
 
 def _compute_crl_size(head: CRLHead) -> int:
     entries = 0 if head.is_disabled else sum(size for _, size in head.parts)
-    return len(head.opening) + entries + len(head.closing)
+    return len(head.header) + entries + len(head.trailer)
 
 
 class _CRLStream:
@@ -287,28 +287,28 @@ _CONFIG: Final[dict[str, Field]] = {
 
 def _build_paths() -> Iterable[Path]:
     issuer: dict[str, Any] = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
-    complete: dict[str, Handler] = {"": read_der, "/pem": read_pem}
+    complete_handlers: dict[str, Handler] = {"": read_der, "/pem": read_pem}
     delta: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
     for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer)):
-        for folder in ("crl", "unified-crl"):
-            for part, handlers in (("", complete), ("/delta", delta)):
+        for crl_path in ("crl", "unified-crl"):
+            for part, handlers in (("", complete_handlers), ("/delta", delta)):
                 # As in Vault, an issuer's bare CRL path returns JSON, while the mount's returns DER.
-                more = (
+                issuer_handlers = (
                     {"": read_issuer_json if part == "" else read_issuer_delta_json, "/der": handlers[""]}
                     if prefix
                     else {}
                 )
-                for ending, handler in {**handlers, **more}.items():
+                for suffix, handler in {**handlers, **issuer_handlers}.items():
                     yield Path(
-                        f"{prefix}{folder}{part}{ending}",
+                        f"{prefix}{crl_path}{part}{suffix}",
                         fields=fields,
                         read=handler,
                         unauthenticated=True,
                         help="Fetch a CRL.",
                     )
-    for name, json, files in (("crl", read_json, complete), ("delta-crl", read_delta_json, delta)):
-        for ending, handler in {"": json, "/raw": files[""], "/raw/pem": files["/pem"]}.items():
-            yield Path(f"cert/{name}{ending}", read=handler, unauthenticated=True, help="Read a CRL.")
+    for name, json, files in (("crl", read_json, complete_handlers), ("delta-crl", read_delta_json, delta)):
+        for suffix, handler in {"": json, "/raw": files[""], "/raw/pem": files["/pem"]}.items():
+            yield Path(f"cert/{name}{suffix}", read=handler, unauthenticated=True, help="Read a CRL.")
 
 
 PATHS = (

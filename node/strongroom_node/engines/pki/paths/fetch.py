@@ -60,8 +60,10 @@ async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
     )
 
 
-def _build_json_response(certificate: str, **more: Any) -> Response:
-    return Response(data={"certificate": certificate, "revocation_time": 0, "revocation_time_rfc3339": "", **more})
+def _build_json_response(certificate: str, **extra_fields: Any) -> Response:
+    return Response(
+        data={"certificate": certificate, "revocation_time": 0, "revocation_time_rfc3339": "", **extra_fields}
+    )
 
 
 def _describe_authority_key_id(certificate: ParsedCertificate) -> dict[str, str]:

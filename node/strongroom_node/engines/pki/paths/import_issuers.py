@@ -98,13 +98,13 @@ async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
 
 async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
     engine.require_active()
-    certificates, privates = await engine.system.run_long(parse_bundle, text)
-    if privates and not with_keys:
+    certificates, private_keys = await engine.system.run_long(parse_bundle, text)
+    if private_keys and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
     added = {random_uuid(): certificate for certificate in certificates}
     verified = await precompute_chain_signatures(engine, added)
     with engine.view.transaction() as tx:
-        keys = add_keys(tx, privates)
+        keys = add_keys(tx, private_keys)
         issuers = add_issuers(tx, added, verified)
         mapping = {name: load_issuer(tx, name).stored.key for name in issuers}
     await tx.commit()

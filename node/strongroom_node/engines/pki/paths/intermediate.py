@@ -39,7 +39,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_NO_BELOW: Final = (
+_NO_SUBORDINATE_CAS: Final = (
     "Max path length of the signed certificate is zero. This certificate cannot be used to issue intermediate CA "
     "certificates."
 )
@@ -56,13 +56,13 @@ _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | None:
     """Sign the CSR of an intermediate CA."""
     form, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
-    by, role = await select_issuer(engine, request), build_ca_role(request)
-    issuer, verbatim = by.issuer, csr if request.get("use_csr_values", False) else None
+    signing_issuer, role = await select_issuer(engine, request), build_ca_role(request)
+    issuer, verbatim = signing_issuer.issuer, csr if request.get("use_csr_values", False) else None
     if issuer.path_length == 0:
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
-    allowed = await _check_intermediate(engine, request, role, csr, by)
+    allowed = await _check_intermediate(engine, request, role, csr, signing_issuer)
     contents, path_length = await engine.system.run_blocking(
-        build_ca_template, request, role, allowed, by.addresses, issuer.path_length, verbatim
+        build_ca_template, request, role, allowed, signing_issuer.addresses, issuer.path_length, verbatim
     )
     if verbatim is None:
         contents = reuse_subject_encoding(contents, csr.key, list_issuer_certificates(engine), csr)
@@ -70,31 +70,32 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     engine.require_active()
     options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
     issued = await engine.run_steps(
-        by.signer.private, by.signer.sign_certificate(contents, generate_serial(by.now), csr.key, options)
+        signing_issuer.signer.private,
+        signing_issuer.signer.sign_certificate(contents, generate_serial(signing_issuer.now), csr.key, options),
     )
-    entries = build_storage_entries(issued, by.name, extract_indexed_names(ParsedCertificate(issued.der)))
+    entries = build_storage_entries(issued, signing_issuer.name, extract_indexed_names(ParsedCertificate(issued.der)))
     with engine.view.transaction() as tx:
-        require_unrevoked_issuer(tx, by.name)
+        require_unrevoked_issuer(tx, signing_issuer.name)
         put_certificate(tx, entries)
     await tx.commit()
-    data = build_certificate_data(issued, issuer.pem, format_certificates(by.way), form)
+    data = build_certificate_data(issued, issuer.pem, format_certificates(signing_issuer.signature_options), form)
     certificate_data = build_certificate_data(issued, issuer.pem, (), "der" if form == "der" else "pem")["certificate"]
     data["ca_chain"] = [certificate_data, *data["ca_chain"]]
     unused = [name for name in _NAME_FIELDS if verbatim is not None and request.get(name)]
     warnings = {
-        _OUTLIVES: contents.ends > issuer.ends,
-        _TRUNCATED: contents.ends == issuer.ends,
-        MISSING: by.addresses.is_empty,
-        _NO_BELOW: path_length == 0,
+        _OUTLIVES: contents.not_after > issuer.not_after,
+        _TRUNCATED: contents.not_after == issuer.not_after,
+        MISSING: signing_issuer.addresses.is_empty,
+        _NO_SUBORDINATE_CAS: path_length == 0,
         _CONSTRAINTS_NOT_COPIED: verbatim is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
         f"{', '.join(unused)} had no effect, because use_csr_values is set": bool(unused),
     }
-    applicable = [text for text, applies in warnings.items() if applies]
-    return Response(data=data, warnings=[*applicable, *list_ca_warnings(request, role, allowed)])
+    applicable_warnings = [text for text, applies in warnings.items() if applies]
+    return Response(data=data, warnings=[*applicable_warnings, *list_ca_warnings(request, role, allowed)])
 
 
 async def _check_intermediate(
-    engine: PKIEngine, request: Request, role: Role, csr: CSR, by: SigningIssuer
+    engine: PKIEngine, request: Request, role: Role, csr: CSR, signing_issuer: SigningIssuer
 ) -> ApprovedRequest:
     """Check the names and the validity period of an intermediate. Raises BadRequest."""
     is_verbatim = bool(request.get("use_csr_values", False))
@@ -105,10 +106,10 @@ async def _check_intermediate(
     )  # as Vault: never the CSR's
     if is_verbatim:
         cert_request = msgspec.structs.replace(cert_request, names=(), addresses=(), uris=())
-    limits = engine.get_validity_limits(by.issuer)
+    limits = engine.get_validity_limits(signing_issuer.issuer)
     if limits.behavior != "always_enforce_err" and not request.get("enforce_leaf_not_after_behavior", False):
         limits = msgspec.structs.replace(limits, behavior="truncate")
-    decision = await evaluate_role(engine, role, cert_request, "", limits, by.now)
+    decision = await evaluate_role(engine, role, cert_request, "", limits, signing_issuer.now)
     if not isinstance(decision, ApprovedRequest):
         raise BadRequest(*decision[0])
     return decision
@@ -117,23 +118,25 @@ async def _check_intermediate(
 async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | None:
     """Cross-sign a root CA. Its subject, validity, key identifier and constraints are kept."""
     root = await engine.system.run_blocking(_parse_root, request.get("certificate", ""))
-    by = await select_issuer(engine, request)
-    issuer = by.issuer
+    signing_issuer = await select_issuer(engine, request)
+    issuer = signing_issuer.issuer
     if request.get("require_matching_certificate_algorithms", False):
         kinds = [get_key_spec(certificate.public_key()).type for certificate in (root, issuer.certificate)]
         if kinds[0] != kinds[1]:
             raise BadRequest(f"the certificate's key is of type {kinds[0]}, the issuer's of type {kinds[1]}")
-    copied = {oid: each.encode() for oid, each in root.extensions.items() if oid not in ISSUER_EXTENSIONS}
+    copied_extensions = {
+        oid: extension.encode() for oid, extension in root.extensions.items() if oid not in ISSUER_EXTENSIONS
+    }
     contents = CertificateTemplate(
         subject=root.subject.encoded,
-        begins=int(root.not_valid_before_utc.timestamp()),
-        ends=int(root.not_valid_after_utc.timestamp()),
-        extensions={**copied, **encode_url_extensions(by.addresses)},
+        not_before=int(root.not_valid_before_utc.timestamp()),
+        not_after=int(root.not_valid_after_utc.timestamp()),
+        extensions={**copied_extensions, **encode_url_extensions(signing_issuer.addresses)},
     )
-    signing = by.signer.sign_certificate(
+    steps = signing_issuer.signer.sign_certificate(
         contents, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
     )
-    issued = await engine.run_steps(by.signer.private, signing)
+    issued = await engine.run_steps(signing_issuer.signer.private, steps)
     return Response(data={"certificate": encode_pem("CERTIFICATE", issued.der), "issuing_ca": issuer.pem})
 
 

@@ -169,19 +169,26 @@ async def _issue_certificate(
     """Check the request against the role, generate a key if needed, sign and store. A dry run only checks."""
     form = check_format(request.get("format"))
     if is_verbatim:
-        by = await select_issuer(engine, request, role.issuer_ref)
+        signing_issuer = await select_issuer(engine, request, role.issuer_ref)
     else:  # the role chooses the issuer, unless the path does
-        by = resolve_signing_issuer(
+        signing_issuer = resolve_signing_issuer(
             engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
         )
     cert_request, limits = (
         parse_certificate_request(request, role, csr, is_verbatim=is_verbatim),
-        engine.get_validity_limits(by.issuer),
+        engine.get_validity_limits(signing_issuer.issuer),
     )
     decision = await evaluate_role(
-        engine, expand_role_templates(engine, request, role), cert_request, _get_display_name(request), limits, by.now
+        engine,
+        expand_role_templates(engine, request, role),
+        cert_request,
+        _get_display_name(request),
+        limits,
+        signing_issuer.now,
     )
-    if isinstance(decision, ApprovedRequest) and (warnings := _list_constraint_warnings(by.way, decision.hosts)):
+    if isinstance(decision, ApprovedRequest) and (
+        warnings := _list_constraint_warnings(signing_issuer.signature_options, decision.hosts)
+    ):
         decision = msgspec.structs.replace(decision, warnings=(*decision.warnings, *warnings))
     if request.get("dry_run", False):
         return _describe_dry_run(decision)
@@ -189,7 +196,11 @@ async def _issue_certificate(
         raise BadRequest(*decision[0])
     if csr is None and role.key_type == "rsa" and not role.no_store:
         engine.require_active()  # fail before slow key generation; the write checks again
-    secret = Secret(LEASE.name, ttl=decision.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
+    secret = (
+        Secret(LEASE.name, ttl=decision.lifetime.not_after - signing_issuer.now, renewable=False)
+        if role.generate_lease
+        else None
+    )
     lease = None if secret is None else engine.system.intend(request, secret)
     key: CSR | keypair.PrivateKey
     if csr is None:
@@ -197,9 +208,9 @@ async def _issue_certificate(
     else:
         key = csr
     if csr is None or is_expensive(role, cert_request):
-        by = resolve_signing_issuer(engine, by.name)  # it may have been revoked in the meantime
-    steps = _build_response_data(request, by, role, decision, key, form, is_verbatim=is_verbatim)
-    data, store = await engine.run_steps(by.signer.private, steps)
+        signing_issuer = resolve_signing_issuer(engine, signing_issuer.name)  # it may have been revoked in the meantime
+    steps = _build_response_data(request, signing_issuer, role, decision, key, form, is_verbatim=is_verbatim)
+    data, store = await engine.run_steps(signing_issuer.signer.private, steps)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
     response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
@@ -209,7 +220,7 @@ async def _issue_certificate(
 
 def _build_response_data(
     request: Request,
-    by: SigningIssuer,
+    signing_issuer: SigningIssuer,
     role: Role,
     allowed: ApprovedRequest,
     key: CSR | keypair.PrivateKey,
@@ -225,21 +236,25 @@ def _build_response_data(
         public, verbatim = keypair.derive_public_der(key, block), None
         yield
     issued, store = yield from sign_certificate(
-        by, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
+        signing_issuer, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
     )
     yield
-    chain = format_certificates(by.way, without_roots=request.get("remove_roots_from_chain", False))
-    data = build_certificate_data(issued, by.issuer.pem, chain, form)
+    chain = format_certificates(
+        signing_issuer.signature_options, without_roots=request.get("remove_roots_from_chain", False)
+    )
+    data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, form)
     if block is not None:
         add_private_key(data, block, role.key_type, form)
-    data["not_before"] = allowed.lifetime.begins
-    data["authority_key_id"] = (by.signer.key_id.key_identifier or b"").hex(":")
+    data["not_before"] = allowed.lifetime.not_before
+    data["authority_key_id"] = (signing_issuer.signer.key_id.key_identifier or b"").hex(":")
     return data, store
 
 
 def _list_constraint_warnings(chain: Sequence[LoadedIssuer], hosts: Sequence[str]) -> list[str]:
     """Return a warning for each host that violates the name constraints of a CA in the chain."""
-    violations = dict.fromkeys(host for each in chain for host in each.dns_constraints.find_violations(hosts))
+    violations = dict.fromkeys(
+        host for chain_issuer in chain for host in chain_issuer.dns_constraints.find_violations(hosts)
+    )
     return [f"clients will reject {host}: it is outside of the name constraints of the issuer" for host in violations]
 
 
@@ -263,9 +278,9 @@ def _describe_dry_run(decision: ApprovedRequest | tuple[RuleViolation, ...]) -> 
         return Response(data={"would_issue": False, "refusals": violations})
     data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": decision.common_name}
     data |= {field: list(getattr(decision, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
-    data["others"] = [f"{number};UTF8:{value}" for number, value in decision.others]
-    data["not_before"] = format_timestamp(decision.lifetime.begins)
-    data["not_after"] = format_timestamp(decision.lifetime.ends)
+    data["others"] = [f"{number};UTF8:{value}" for number, value in decision.other_sans]
+    data["not_before"] = format_timestamp(decision.lifetime.not_before)
+    data["not_after"] = format_timestamp(decision.lifetime.not_after)
     return Response(data=data, warnings=list(decision.warnings))
 
 
@@ -309,10 +324,10 @@ def _stores_certificate_or_lease(engine: PKIEngine, names: Mapping[str, str]) ->
 
 def _build_paths() -> Iterator[Path]:
     """Yield each path twice: once for the role's issuer, and once with an issuer in the URL."""
-    for prefix, more in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
+    for prefix, extra_fields in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
         yield Path(
             prefix + "issue/{role}",
-            fields={**_ISSUE, **more},
+            fields={**_ISSUE, **extra_fields},
             update=issue,
             where=Where.ANY,
             writes=_stores_certificate_or_lease,
@@ -321,7 +336,7 @@ def _build_paths() -> Iterator[Path]:
         )
         yield Path(
             prefix + "sign/{role}",
-            fields={**_SIGN, **more},
+            fields={**_SIGN, **extra_fields},
             update=sign_csr,
             where=Where.ANY,
             writes=_stores_certificate_or_lease,
@@ -331,7 +346,7 @@ def _build_paths() -> Iterator[Path]:
         for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
             yield Path(
                 prefix + pattern,
-                fields={**_VERBATIM, **role, **more},
+                fields={**_VERBATIM, **role, **extra_fields},
                 update=sign_verbatim,
                 where=Where.ANY,
                 writes=_stores_certificate_or_lease,

@@ -102,8 +102,8 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     response = Response(data=describe_issuer(engine, name))
     if CRL_SIGNING in after.usage and not has_crl_sign(issuer.certificate):
         response.warn(NO_CRL_SIGN.format(name))
-    if after.revocation_signature_algorithm not in {"", *(usable := _list_algorithms(issuer))}:
-        response.warn(f"revocation_signature_algorithm has no effect: this key signs with {' or '.join(usable)}")
+    if after.revocation_signature_algorithm not in {"", *(algorithms := _list_algorithms(issuer))}:
+        response.warn(f"revocation_signature_algorithm has no effect: this key signs with {' or '.join(algorithms)}")
     return response
 
 
@@ -145,8 +145,8 @@ def _apply_request(issuer: Issuer, request: Request) -> Issuer:
 
 def _parse_usage(names: list[str]) -> tuple[str, ...]:
     usage = tuple(dict.fromkeys(names))
-    if strange := [name for name in usage if name not in USAGES]:
-        raise BadRequest(f"Unable to parse specified usages: unknown name for usage: {strange[0][:64]}")
+    if unknown := [name for name in usage if name not in USAGES]:
+        raise BadRequest(f"Unable to parse specified usages: unknown name for usage: {unknown[0][:64]}")
     return usage
 
 
@@ -188,7 +188,7 @@ def remove_issuer(tx: Transaction, name: str) -> bool:
     for other in load_directory(tx, ISSUER_DIRECTORY).names:
         stored = load_issuer(tx, other).stored
         if name in stored.manual_chain:
-            chain = tuple(each for each in stored.manual_chain if each != name)
+            chain = tuple(issuer_id for issuer_id in stored.manual_chain if issuer_id != name)
             put_issuer(tx, other, msgspec.structs.replace(stored, manual_chain=chain))
     return was_default
 
@@ -199,8 +199,8 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
         for prefix, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
             for name in load_directory(tx, path).names:
                 tx.delete(prefix + name)
-            follows = load_directory(tx, path).follows_latest
-            tx.put(path, records.encode(NameDirectory(follows_latest=follows)))
+            follows_latest = load_directory(tx, path).follows_latest
+            tx.put(path, records.encode(NameDirectory(follows_latest=follows_latest)))
     await tx.commit()
     return None
 
@@ -243,8 +243,8 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
             raise BadRequest(
                 f"Error resolving issuer reference: unable to find PKI issuer for reference: {reference[:64]}"
             )
-        follows = request.get("default_follows_latest_issuer", directory.follows_latest)
-        directory = msgspec.structs.replace(directory, default=name, follows_latest=follows)
+        follows_latest = request.get("default_follows_latest_issuer", directory.follows_latest)
+        directory = msgspec.structs.replace(directory, default=name, follows_latest=follows_latest)
         tx.put(ISSUER_DIRECTORY, records.encode(directory))
     await tx.commit()
     response = _describe_config(directory)

@@ -46,13 +46,13 @@ _STATUS: Final = {
 
 
 class CachedOCSPResponse(NamedTuple):
-    """A cached response with its inputs. It is reused up to `until`, as long as the inputs are unchanged."""
+    """A cached response with its inputs. It is reused up to `valid_until`, as long as the inputs are unchanged."""
 
-    until: int
+    valid_until: int
     issuer: LoadedIssuer
-    known: RevocationRecord | None
+    revocation: RevocationRecord | None
     expiry: str
-    answer: bytes
+    der: bytes
 
 
 def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
@@ -88,17 +88,25 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
     revocation = engine.view.get_checked(
         REVOKED + format_serial_key(ocsp_request.serial_number), records.decode_revoked
     )
-    if revocation is not None and revocation.authority != issuer.ca_id:
+    if revocation is not None and revocation.ca_id != issuer.ca_id:
         revocation = None
     cached = engine.ocsp_cache.get(raw)
-    if cached is not None and cached[1:4] == (issuer, revocation, config.ocsp_expiry) and now <= cached.until:
-        return Response(raw=EncodedResponse(200, cached.answer, RESPONSE_CONTENT_TYPE))
+    if cached is not None and cached[1:4] == (issuer, revocation, config.ocsp_expiry) and now <= cached.valid_until:
+        return Response(raw=EncodedResponse(200, cached.der, RESPONSE_CONTENT_TYPE))
     expiry = int(parse_duration(config.ocsp_expiry))
-    lister = find_revocation_signer(engine, issuer.ca_id, "ocsp-signing")
-    if lister is None:
+    revocation_signer = find_revocation_signer(engine, issuer.ca_id, "ocsp-signing")
+    if revocation_signer is None:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     response_der = await engine.run(
-        lister.signer.private, _sign_response, ocsp_request, nonce, revocation, lister, issuer, now, expiry
+        revocation_signer.signer.private,
+        _sign_response,
+        ocsp_request,
+        nonce,
+        revocation,
+        revocation_signer,
+        issuer,
+        now,
+        expiry,
     )
     if nonce is None:
         if len(engine.ocsp_cache) >= CACHE_ENTRIES_MAX:
@@ -111,7 +119,9 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
 
 def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
     """Return the request's nonce, if any. Raises ValueError if it is empty or too long."""
-    nonce = next((each.value for each in request.extensions if isinstance(each.value, x509.OCSPNonce)), None)
+    nonce = next(
+        (extension.value for extension in request.extensions if isinstance(extension.value, x509.OCSPNonce)), None
+    )
     if nonce is not None and not 0 < len(nonce.nonce) <= NONCE_BYTES_MAX:
         raise ValueError(f"a nonce must have 1 to {NONCE_BYTES_MAX} bytes")
     return nonce
@@ -133,7 +143,7 @@ def _sign_response(
     ocsp_request: ocsp.OCSPRequest,
     nonce: x509.OCSPNonce | None,
     revocation: RevocationRecord | None,
-    lister: RevocationSigner,
+    revocation_signer: RevocationSigner,
     issuer: LoadedIssuer,
     now: int,
     expiry: int,
@@ -153,8 +163,10 @@ def _sign_response(
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.responder)
     if nonce is not None:
         builder = builder.add_extension(nonce, critical=False)
-    private: Any = lister.signer.private
-    return builder.sign(private, build_signing_options(private, lister.way)["algorithm"]).public_bytes(Encoding.DER)
+    private: Any = revocation_signer.signer.private
+    return builder.sign(
+        private, build_signing_options(private, revocation_signer.signature_options)["algorithm"]
+    ).public_bytes(Encoding.DER)
 
 
 PATHS = (

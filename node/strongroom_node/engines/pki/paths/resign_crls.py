@@ -34,7 +34,7 @@ ENTRIES_MAX: Final = 100_000
 CRLEntries = dict[int, x509.RevokedCertificate]
 Extensions = list[x509.Extension[x509.ExtensionType]]
 
-_OURS: Final = frozenset(
+_GENERATED_EXTENSIONS: Final = frozenset(
     kind.oid
     for kind in (x509.AuthorityKeyIdentifier, x509.CRLNumber, x509.DeltaCRLIndicator, x509.IssuingDistributionPoint)
 )
@@ -55,11 +55,11 @@ def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries
         try:
             (block,) = parse_pem_blocks(text)
             crl = x509.load_der_x509_crl(block.der)
-            is_ours = crl.is_signature_valid(issuer.public_key())
+            is_signed_by_issuer = crl.is_signature_valid(issuer.public_key())
             entries = list(crl)
         except UNREADABLE:
             raise BadRequest(f"failed decoding crl {number}: it is not a single PEM block with a CRL") from None
-        if not is_ours:
+        if not is_signed_by_issuer:
             raise BadRequest(f"CRL index: {number} was not signed by requested issuer")
         _check_entry_count(len(crl_entries) + len(entries))
         for entry in entries:
@@ -69,7 +69,9 @@ def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries
                 warnings.append(
                     f"Duplicate serial {serial} with different revocation times detected, using oldest revocation time"
                 )
-                crl_entries[entry.serial_number] = min(existing, entry, key=lambda each: each.revocation_date_utc)
+                crl_entries[entry.serial_number] = min(
+                    existing, entry, key=lambda candidate: candidate.revocation_date_utc
+                )
     return crl_entries, [], warnings
 
 
@@ -80,37 +82,39 @@ async def sign_revocation_list(engine: PKIEngine, request: Request) -> Response 
     )
 
 
-def _parse_entries(certificates: object, more: object) -> tuple[CRLEntries, Extensions, list[str]]:
+def _parse_entries(certificates: object, raw_extensions: object) -> tuple[CRLEntries, Extensions, list[str]]:
     """Parse the CRL entries and extensions of a request. Raises BadRequest."""
     crl_entries: CRLEntries = {}
     raw_entries = _require_objects(certificates, "revoked_certs")
     _check_entry_count(len(raw_entries))
-    for number, each in enumerate(raw_entries):
-        serial = parse_serial(str(each.get("serial_number", "")))
+    for number, raw_entry in enumerate(raw_entries):
+        serial = parse_serial(str(raw_entry.get("serial_number", "")))
         if serial is None:
             raise BadRequest(
                 f"failed parsing serial_number from entry {number}: it must have at most 40 hexadecimal digits"
             )
         if serial in crl_entries:
             raise BadRequest(f"duplicate serial number: {format_serial(serial)}, entry {number}")
-        time = each.get("revocation_time", "")
+        time = raw_entry.get("revocation_time", "")
         try:
             text = format_timestamp(time) if isinstance(time, int) else str(time)
             seconds = parse_timestamp(text, "revocation_time")  # the library fails on years before 1950
             crl_entries[serial] = x509.RevokedCertificateBuilder(
-                serial, to_datetime(seconds).replace(tzinfo=None), _parse_extensions(each.get("extensions"))
+                serial, to_datetime(seconds).replace(tzinfo=None), _parse_extensions(raw_entry.get("extensions"))
             ).build()
-        except IssuanceRejected as refused:
-            raise BadRequest(f"failed parsing revocation_time from entry {number}: {refused.refusal.text}") from None
+        except IssuanceRejected as rejection:
+            raise BadRequest(
+                f"failed parsing revocation_time from entry {number}: {rejection.violation.text}"
+            ) from None
         except (ValueError, OverflowError, OSError) as error:
             raise BadRequest(f"entry {number} cannot be encoded: {error}") from None
-    return crl_entries, _parse_extensions(more), []
+    return crl_entries, _parse_extensions(raw_extensions), []
 
 
 def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
     if value is None:
         return []
-    if not isinstance(value, list) or not all(isinstance(each, dict) for each in value):
+    if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
         raise BadRequest(f"{field} must be a list of objects")
     return value
 
@@ -118,17 +122,17 @@ def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
 def _parse_extensions(value: object) -> Extensions:
     """Parse extensions given as `id`, `critical` and `value` (base64 of DER)."""
     parsed: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
-    for each in _require_objects(value, "extensions"):
+    for raw_extension in _require_objects(value, "extensions"):
         try:
-            kind = x509.ObjectIdentifier(str(each.get("id", "")))
-            content = decode_base64(str(each.get("value", "")))
+            kind = x509.ObjectIdentifier(str(raw_extension.get("id", "")))
+            content = decode_base64(str(raw_extension.get("value", "")))
         except (ValueError, Base64Invalid):
             raise BadRequest("an extension needs an id, such as 1.2.3.4, and a value in base64") from None
-        if kind in _OURS:
+        if kind in _GENERATED_EXTENSIONS:
             raise BadRequest(f"the extension {kind.dotted_string} is reserved: it is added to the CRL automatically")
         if kind in parsed:
             raise BadRequest(f"duplicate extension id: {kind.dotted_string}")
-        is_critical = str(each.get("critical", "")).lower() in {"true", "1", "t"}
+        is_critical = str(raw_extension.get("critical", "")).lower() in {"true", "1", "t"}
         parsed[kind] = x509.Extension(kind, is_critical, x509.UnrecognizedExtension(kind, content))
     return list(parsed.values())
 
@@ -156,36 +160,45 @@ async def _handle_signing_request(
         raise BadRequest(f"invalid value for next_update: {error}") from None
     if seconds <= 0:
         raise BadRequest("next_update parameter must be greater than 0")
-    lister = get_revocation_signer(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
-    fixed: list[x509.ExtensionType] = [lister.signer.key_id, x509.CRLNumber(number)]
+    revocation_signer = get_revocation_signer(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
+    fixed: list[x509.ExtensionType] = [revocation_signer.signer.key_id, x509.CRLNumber(number)]
     if base >= 0:
         fixed.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
-    der, warnings = await engine.system.run_long(_sign_crl, lister, fixed, (now, now + seconds), read, inputs)
+    der, warnings = await engine.system.run_long(
+        _sign_crl, revocation_signer, fixed, (now, now + seconds), read, inputs
+    )
     return Response(
         data={"crl": encode_base64(der) if form == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
     )
 
 
 def _sign_crl(
-    lister: RevocationSigner,
+    revocation_signer: RevocationSigner,
     fixed: list[x509.ExtensionType],
     times: tuple[int, int],
     read: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
     inputs: tuple[object, ...],
 ) -> tuple[bytes, list[str]]:
     """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
-    entries, more, warnings = read(*inputs)
-    extensions = [x509.Extension(each.oid, isinstance(each, x509.DeltaCRLIndicator), each) for each in fixed]
-    begins, next_update = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
+    entries, extra_extensions, warnings = read(*inputs)
+    extensions = [
+        x509.Extension(extension.oid, isinstance(extension, x509.DeltaCRLIndicator), extension) for extension in fixed
+    ]
+    this_update, next_update = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateRevocationListBuilder(
-        x509.Name([]), begins, next_update, [*extensions, *more], list(entries.values())
+        x509.Name([]), this_update, next_update, [*extensions, *extra_extensions], list(entries.values())
     )
-    private: Any = lister.signer.private
-    template = builder.sign(private, **build_signing_options(private, lister.way)).tbs_certlist_bytes
-    body = replace_member(template, ISSUER_FIELD, lister.signer.name.public_bytes())
+    private: Any = revocation_signer.signer.private
+    template = builder.sign(
+        private, **build_signing_options(private, revocation_signer.signature_options)
+    ).tbs_certlist_bytes
+    body = replace_member(template, ISSUER_FIELD, revocation_signer.signer.name.public_bytes())
     return encode_element(
-        SEQUENCE, body + get_member(body, 1) + encode_bit_string(lister.signer.sign(body, lister.way))
+        SEQUENCE,
+        body
+        + get_member(body, 1)
+        + encode_bit_string(revocation_signer.signer.sign(body, revocation_signer.signature_options)),
     ), warnings
 
 

@@ -197,7 +197,7 @@ async def revoke_certificate(
             if not_after < now and not config.allow_expired_cert_revocation:
                 return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
             revocation = RevocationRecord(
-                authority=signer.ca_id, time=now, ends=not_after, issuer=issuer, reason=reason
+                ca_id=signer.ca_id, time=now, not_after=not_after, issuer=issuer, reason=reason
             )
             record_revocation(tx, certificate.serial_number, revocation)
             if tx.get(CERTIFICATES + serial) is None:
@@ -207,13 +207,13 @@ async def revoke_certificate(
                         to_issued_certificate(certificate), issuer, extract_indexed_names(certificate)
                     ),
                 )
-        elif not revocation.authority and find_stored_certificate(engine, certificate.serial_number) == (
+        elif not revocation.ca_id and find_stored_certificate(engine, certificate.serial_number) == (
             certificate,
             "",
         ):
-            revocation = msgspec.structs.replace(revocation, authority=signer.ca_id, issuer=signer_id)
+            revocation = msgspec.structs.replace(revocation, ca_id=signer.ca_id, issuer=signer_id)
             record_revocation(tx, certificate.serial_number, revocation)
-        elif revocation.authority != signer.ca_id:
+        elif revocation.ca_id != signer.ca_id:
             raise BadRequest(_SERIAL_CONFLICT)
     await tx.commit()
     response = Response(data={**describe_revocation(revocation), "state": "revoked"})
@@ -229,7 +229,7 @@ def record_revocation(tx: Transaction, number: int, revocation: RevocationRecord
     serial = format_serial_key(number)
     tx.put(REVOKED + serial, records.encode(revocation))
     put_pending_entry(
-        tx, revocation.authority, revocation.ends, serial, encode_entry(number, revocation.time, revocation.reason)
+        tx, revocation.ca_id, revocation.not_after, serial, encode_entry(number, revocation.time, revocation.reason)
     )
 
 
@@ -261,12 +261,14 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         issuer = load_issuer(tx, name)
         revoked = issuer.stored.revoked or engine.now()
         if not issuer.stored.revoked:
-            usage = tuple(each for each in issuer.stored.usage if each != ISSUING)
+            usage = tuple(allowed_usage for allowed_usage in issuer.stored.usage if allowed_usage != ISSUING)
             put_issuer(tx, name, msgspec.structs.replace(issuer.stored, revoked=revoked, usage=usage))
-        above, warnings = _revoke_with_parent(tx, issuer, revoked)
+        parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked)
     await tx.commit()
-    if above:
-        await _ensure_on_crl(engine, above, issuer.ends, format_serial_key(issuer.certificate.serial_number))
+    if parent_ca_id:
+        await _ensure_on_crl(
+            engine, parent_ca_id, issuer.not_after, format_serial_key(issuer.certificate.serial_number)
+        )
     return Response(data=describe_issuer(engine, name), warnings=warnings)
 
 
@@ -278,8 +280,10 @@ def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tupl
     ca_id = load_issuer(tx, signer).ca_id
     before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
     if before is None:
-        record_revocation(tx, serial, RevocationRecord(authority=ca_id, time=now, ends=issuer.ends, issuer=signer))
-    elif before.authority != ca_id:
+        record_revocation(
+            tx, serial, RevocationRecord(ca_id=ca_id, time=now, not_after=issuer.not_after, issuer=signer)
+        )
+    elif before.ca_id != ca_id:
         return "", [_SERIAL_CONFLICT]
     return ca_id, []
 

@@ -120,21 +120,21 @@ def _check_other_sans(role: Role) -> None:
 def _check_times(role: Role) -> None:
     if role.not_before_bound not in NOT_BEFORE_BOUNDS:
         raise BadRequest(f"not_before_bound must be one of {', '.join(NOT_BEFORE_BOUNDS)}")
-    moments = {"not_before": role.not_before, "not_after": role.not_after}
+    timestamps = {"not_before": role.not_before, "not_after": role.not_after}
     if role.not_after_bound not in NOT_AFTER_BOUNDS:
-        moments["not_after_bound"] = role.not_after_bound
+        timestamps["not_after_bound"] = role.not_after_bound
     try:
-        for field, text in moments.items():
+        for field, text in timestamps.items():
             if text:
                 parse_timestamp(text, field)
-    except IssuanceRejected as refused:
-        raise BadRequest(refused.refusal.text) from None
+    except IssuanceRejected as error:
+        raise BadRequest(error.violation.text) from None
 
 
 def _parse_cn_validations(validations: tuple[str, ...]) -> tuple[str, ...]:
     kinds = tuple(kind.lower() for kind in validations) or ("email", "hostname")
-    if strange := [kind for kind in kinds if kind not in {"email", "hostname", "disabled"}]:
-        raise BadRequest(f"cn_validations value incorrect: unknown type: `{strange[0][:64]}`")
+    if unknown := [kind for kind in kinds if kind not in {"email", "hostname", "disabled"}]:
+        raise BadRequest(f"cn_validations value incorrect: unknown type: `{unknown[0][:64]}`")
     if len(set(kinds)) != len(kinds):
         raise BadRequest("cn_validations value incorrect: a type is specified multiple times")
     if "disabled" in kinds and len(kinds) > 1:

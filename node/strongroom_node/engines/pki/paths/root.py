@@ -108,14 +108,14 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     private = await _generate_or_load_key(engine, request)
     options, key_der = _parse_signing_options(request, private), keypair.encode_public_der(private.public_key())
     contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
-    signing = _create_signer(contents, private).sign_certificate(
+    steps = _create_signer(contents, private).sign_certificate(
         contents, generate_serial(engine.now()), key_der, options
     )
-    issued = await engine.run_steps(private, signing)
+    issued = await engine.run_steps(private, steps)
     certificate = ParsedCertificate(issued.der)
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
-        issuer, _ = add_issuer(tx, certificate, name, _name_signature_algorithm(private, options))
+        issuer, _ = add_issuer(tx, certificate, name, _get_signature_algorithm_name(private, options))
         put_certificate(tx, build_storage_entries(issued, issuer, extract_indexed_names(certificate)))
         key_name = load_directory(tx, KEY_DIRECTORY).names[key]
     await tx.commit()
@@ -160,7 +160,7 @@ def _parse_signing_options(request: Request, private: PrivateKey) -> RSASignatur
     )
 
 
-def _name_signature_algorithm(private: PrivateKey, options: RSASignatureOptions) -> str:
+def _get_signature_algorithm_name(private: PrivateKey, options: RSASignatureOptions) -> str:
     """Return the name of the root's signature algorithm, which its CRLs will also use."""
     kind: KeySpec = keypair.get_key_spec(private)
     if kind.type == "rsa":

@@ -52,17 +52,17 @@ async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-async def _list_serials(engine: PKIEngine, request: Request, prefix: str, most: int) -> Response | None:
+async def _list_serials(engine: PKIEngine, request: Request, prefix: str, keys_max: int) -> Response | None:
     after, limit = request.page
     start = parse_serial(after) if after else None
     if after and start is None:
         raise BadRequest("after is not a valid serial number")
-    page_size = most if limit < 0 else min(limit, most)
+    page_size = keys_max if limit < 0 else min(limit, keys_max)
     keys = engine.view.list_page(prefix, "" if start is None else format_serial_key(start), page_size + 1)
     response = listing([format_serial(int(key, 16)) async for key in pace(keys[:page_size], cost=0.2)])
-    if response is not None and len(keys) > page_size and page_size == most:
+    if response is not None and len(keys) > page_size and page_size == keys_max:
         response.warn(
-            f"these are the first {most}: request the rest with after={format_serial(int(keys[page_size - 1], 16))}"
+            f"these are the first {keys_max}: request the rest with after={format_serial(int(keys[page_size - 1], 16))}"
         )
     return response
 
@@ -99,13 +99,13 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
     until = _parse_time_field(request, "ends_before")
     issuer = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
     results: dict[str, dict[str, Any]] = {}
-    last, seen, latest = "", set[str](), dict[str, list[str]]()
+    last, seen_serials, latest = "", set[str](), dict[str, list[str]]()
     for number, cursor in enumerate(_scan_index(engine, request, now)):
         if len(results) == limit or number == DETAILS_MAX:
             break
         last, serial = cursor, cursor.rpartition("/")[2]
-        packed = None if serial in seen else engine.view.get(CERTIFICATES + serial)
-        seen.add(serial)
+        packed = None if serial in seen_serials else engine.view.get(CERTIFICATES + serial)
+        seen_serials.add(serial)
         if packed is None:
             continue
         stored = records.decode_certificate(packed)
@@ -131,8 +131,8 @@ def _parse_time_field(request: Request, field: str) -> int:
     text = str(request.get(field, ""))
     try:
         return parse_timestamp(text, field) if text else 0
-    except IssuanceRejected as refused:
-        raise BadRequest(refused.refusal.text) from None
+    except IssuanceRejected as error:
+        raise BadRequest(error.violation.text) from None
 
 
 def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:

@@ -90,13 +90,13 @@ class AutoTidyConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 
 class TidyStatus(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The progress and counts of the latest tidy operation. `at` is the last index key that was scanned."""
+    """The progress and counts of the latest tidy operation. `last_key` is the last index key that was scanned."""
 
     state: str = "Inactive"
     options: TidyOptions = TidyOptions()
     started: int = 0
     finished: int = 0
-    at: str = ""
+    last_key: str = msgspec.field(name="at", default="")
     certificates: int = 0
     revocations: int = 0
     account: str = ""
@@ -123,7 +123,7 @@ def load_auto_tidy_config(engine: PKIEngine) -> AutoTidyConfig:
 # --- tidying
 
 
-async def begin_tidy(engine: PKIEngine, options: TidyOptions) -> None:
+async def start_tidy(engine: PKIEngine, options: TidyOptions) -> None:
     """Start a tidy operation, unless one is running."""
     with engine.view.transaction() as tx:
         before = STATUS.get(tx)
@@ -149,13 +149,13 @@ async def continue_tidy(engine: PKIEngine, seconds: float) -> None:
         await tx.commit()
 
 
-def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verified: SignatureChecks) -> TidyStatus:
-    """Tidy one page of expired records and return the new status. `life` is the maximum certificate TTL."""
+def _tidy_page(tx: Transaction, status: TidyStatus, now: int, max_ttl: int, verified: SignatureChecks) -> TidyStatus:
+    """Tidy one page of expired records and return the new status. `max_ttl` is the maximum certificate TTL."""
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
     buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
     last = f"{now - min(buffers):010x}" if buffers else ""
-    keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.at, PAGE_MAX) if key < last]
+    keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.last_key, PAGE_MAX) if key < last]
     certificates = revocations = 0
     for key in keys:
         expiry_hex, _, serial = key.partition("/")
@@ -168,14 +168,14 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verifie
             certificates += not is_revoked
     status = msgspec.structs.replace(
         status,
-        at=keys[-1] if keys else status.at,
+        last_key=keys[-1] if keys else status.last_key,
         certificates=status.certificates + certificates,
         revocations=status.revocations + revocations,
     )
     if len(keys) == PAGE_MAX:
         return status
     if options.tidy_acme:
-        names, removed = delete_expired_accounts(tx, status.account, now, options.acme_account_safety_buffer, life)
+        names, removed = delete_expired_accounts(tx, status.account, now, options.acme_account_safety_buffer, max_ttl)
         status = msgspec.structs.replace(
             status,
             account=names[-1] if names else status.account,
@@ -203,7 +203,9 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
     if not options.tidy_expired_issuers:
         return []
     directory, cutoff = load_directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
-    return [name for name in directory.names if name != directory.default and load_issuer(store, name).ends < cutoff]
+    return [
+        name for name in directory.names if name != directory.default and load_issuer(store, name).not_after < cutoff
+    ]
 
 
 async def run_periodic_tidy(engine: PKIEngine) -> float:
@@ -211,7 +213,7 @@ async def run_periodic_tidy(engine: PKIEngine) -> float:
     status, config = load_tidy_status(engine), load_auto_tidy_config(engine)
     is_due = engine.now() - status.finished >= config.interval_duration
     if config.enabled and status.state != _RUNNING and is_due:
-        await begin_tidy(engine, config.options)
+        await start_tidy(engine, config.options)
     await continue_tidy(engine, PERIODIC_BUDGET_SECONDS)
     status = load_tidy_status(engine)
     if status.state == _RUNNING:
@@ -229,7 +231,7 @@ async def handle_tidy(engine: PKIEngine, request: Request) -> Response | None:
         return Response(warnings=[f"No targets to tidy; specify one of {', '.join(TARGETS)}."], status=202)
     if load_tidy_status(engine).state == _RUNNING:
         return Response(warnings=["Tidy operation already in progress."], status=202)
-    await begin_tidy(engine, options)
+    await start_tidy(engine, options)
     await continue_tidy(engine, REQUEST_BUDGET_SECONDS)
     started = "Tidy operation successfully started; see tidy-status for its progress."
     return Response(warnings=[started, *list_ignored_setting_warnings(request, options, _IGNORED_SETTINGS)], status=202)
@@ -294,8 +296,8 @@ def _describe_status(engine: PKIEngine) -> dict[str, Any]:
         data = dict.fromkeys(data)
     elif status.finished:
         data["last_auto_tidy_finished"] = data["time_finished"]
-    absent = dict.fromkeys(("current_cert_store_count", "current_revoked_cert_count", "error", "message"))
-    return {**data, **absent, "state": status.state, "internal_backend_uuid": engine.mount.uuid}
+    null_fields = dict.fromkeys(("current_cert_store_count", "current_revoked_cert_count", "error", "message"))
+    return {**data, **null_fields, "state": status.state, "internal_backend_uuid": engine.mount.uuid}
 
 
 def _describe_options(options: TidyOptions) -> dict[str, Any]:

@@ -31,12 +31,12 @@ MISSING: Final = (
     "/config/urls or the newly generated issuer with this information."
 )
 _TEMPLATE: Final = re.compile(r"\{\{\s*(issuer_id|cluster_path|cluster_aia_path)\s*\}\}")
-_WORDS: Final = re.compile(r"[!-~]+")
+_VISIBLE_ASCII: Final = re.compile(r"[!-~]+")
 
 
 def is_url(text: str) -> bool:
     """Return whether the text is a URL with a scheme and either a host or an absolute path."""
-    if len(text) > URL_BYTES_MAX or _WORDS.fullmatch(text) is None:
+    if len(text) > URL_BYTES_MAX or _VISIBLE_ASCII.fullmatch(text) is None:
         return False
     try:
         parts = urlsplit(text)
@@ -49,12 +49,12 @@ def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
     """Expand the templates in a URL. Raise BadRequest if one has no value."""
     values = {"issuer_id": issuer, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
 
-    def value_of(match: re.Match[str]) -> str:
+    def resolve_placeholder(match: re.Match[str]) -> str:
         if not values[match[1]]:
             raise BadRequest(f"unable to expand {{{{{match[1]}}}}} in a URL: it has no value; see config/cluster")
         return values[match[1]]
 
-    return _TEMPLATE.sub(value_of, text)
+    return _TEMPLATE.sub(resolve_placeholder, text)
 
 
 def expand_urls(addresses: CertificateURLs, issuer: str, cluster: ClusterURLs) -> CertificateURLs:
@@ -82,11 +82,11 @@ def update_urls(before: CertificateURLs, request: Request, templating: str) -> C
         changes["enable_templating"] = request.fields[templating]
     after = msgspec.structs.replace(before, **changes)
     example = ClusterURLs(path="https://example.com/v1/pki", aia_path="http://example.com/v1/pki")
-    expanded = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)
+    expanded_urls = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)
     for name in URL_LIST_NAMES:
         if len(getattr(after, name)) > URLS_MAX:
             raise BadRequest(f"{name} has more than {URLS_MAX} URLs")
-        for written, url in zip(getattr(after, name), getattr(expanded, name), strict=True):
+        for written, url in zip(getattr(after, name), getattr(expanded_urls, name), strict=True):
             if not is_url(url):
                 raise BadRequest(
                     f"invalid URL found in Authority Information Access (AIA) parameter {name}: {written[:200]}"

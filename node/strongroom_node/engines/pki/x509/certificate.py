@@ -82,7 +82,7 @@ class ParsedCertificate:
     @cached_property
     def extensions(self) -> ParsedExtensions:
         """Return the extensions by OID; `x509/extensions.py` decodes their values."""
-        field = next((each for each in self._optional_fields if each.tag == _EXTENSIONS_TAG), None)
+        field = next((element for element in self._optional_fields if element.tag == _EXTENSIONS_TAG), None)
         return {} if field is None else parse_extensions(field.content)
 
     @property

@@ -55,12 +55,16 @@ class CRLFrame(NamedTuple):
 
 def encode_entry(serial: int, revoked: int, reason: int = 0) -> bytes:
     """Encode a CRL entry: the serial number, the revocation time, and the reason unless it is unspecified."""
-    why = _REASON + bytes((reason,)) if reason else b""
-    return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked) + why)
+    reason_extension = _REASON + bytes((reason,)) if reason else b""
+    return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked) + reason_extension)
 
 
 def build_frame(
-    signer: CASigner, way: RSASignatureOptions, number: int, times: tuple[int, int], base: int | None = None
+    signer: CASigner,
+    signature_options: RSASignatureOptions,
+    number: int,
+    times: tuple[int, int],
+    base: int | None = None,
 ) -> CRLFrame:
     """Build the frame of a CRL. `times` is (thisUpdate, nextUpdate); `base` is a delta CRL's base CRL number."""
     builder = (
@@ -70,7 +74,7 @@ def build_frame(
     )
     if base is not None:
         builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
-    options = build_signing_options(signer.private, way)
+    options = build_signing_options(signer.private, signature_options)
     template = builder.sign(signer.private, **options).tbs_certlist_bytes
     signed = replace_member(template, ISSUER_FIELD, signer.name.public_bytes())
     extensions = get_member(signed, 5)  # follows the version, algorithm, issuer and two times
@@ -122,7 +126,7 @@ class IncrementalSigner:
 def build_crl(signer: CASigner, options: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]) -> bytes:
     """Build and sign a small CRL in memory."""
     body = b"".join(entries)
-    signing = IncrementalSigner(signer, options)
-    signing.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
-    start, end = encode_crl_envelope(frame, len(body), signing.sign())
+    incremental_signer = IncrementalSigner(signer, options)
+    incremental_signer.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
+    start, end = encode_crl_envelope(frame, len(body), incremental_signer.sign())
     return start + body + end

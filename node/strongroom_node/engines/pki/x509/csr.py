@@ -98,8 +98,8 @@ def _parse_requested_extensions(attributes: der.Element) -> ParsedExtensions:
         extensions = parse_extensions(
             der.split_elements(values[0].content, "the extension request", _ATTRIBUTES_MAX)[0].der
         )
-        if repeated := previous.keys() & extensions.keys():
-            raise der.DERInvalid(f"extension {repeated.pop().dotted_string} appears twice")
+        if duplicate_oids := previous.keys() & extensions.keys():
+            raise der.DERInvalid(f"extension {duplicate_oids.pop().dotted_string} appears twice")
         requests[oid] = {**previous, **extensions}
         if len(requests[oid]) > EXTENSIONS_MAX:
             raise der.DERInvalid(f"the extension list has more than {EXTENSIONS_MAX} elements")

@@ -117,9 +117,9 @@ def replace_member(data: bytes, number: int, replacement: bytes) -> bytes:
     return encode_element(SEQUENCE, b"".join(members))
 
 
-def find_content_offset(data: bytes, at: int = 0) -> int:
-    """Return the offset of the content of the element that starts at `at`."""
-    return at + 2 + (data[at + 1] & 0x7F if data[at + 1] & 0x80 else 0)
+def find_content_offset(data: bytes, offset: int = 0) -> int:
+    """Return the offset of the content of the element that starts at `offset`."""
+    return offset + 2 + (data[offset + 1] & 0x7F if data[offset + 1] & 0x80 else 0)
 
 
 def split_elements(data: bytes, description: str, limit: int = ELEMENTS_MAX) -> list[Element]:

@@ -123,7 +123,7 @@ def combine_name_constraints(first: NameConstraints, second: NameConstraints) ->
     """Return constraints that allow only the names that both allow. Raises BadRequest if that leaves none of a type."""
     permitted: list[GeneralName] = []
     for tag in dict.fromkeys(name.tag for name in (*first.permitted, *second.permitted)):
-        left, right = ([name for name in each.permitted if name.tag == tag] for each in (first, second))
+        left, right = ([name for name in constraints.permitted if name.tag == tag] for constraints in (first, second))
         permitted += _intersect(left, right) if left and right else left + right
     return NameConstraints(tuple(dict.fromkeys(permitted)), tuple(dict.fromkeys(first.excluded + second.excluded)))
 

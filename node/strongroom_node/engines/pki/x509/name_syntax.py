@@ -12,7 +12,7 @@ _LABEL: Final = r"[A-Za-z0-9]+(?:-+[A-Za-z0-9]+)*"
 _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _HOSTS_MAX: Final = 256
 """Size of the cache. A name is checked up to four times while a certificate is issued and indexed."""
-_WILD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
+_WILDCARD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
 _ATOM: Final = r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+"
 _MAILBOX: Final = re.compile(rf'(?:{_ATOM}(?:\.{_ATOM})*|"(?:[ !#-\[\]-~]|\\[ -~])+")@[\w-]+(?:\.[\w-]+)*', re.ASCII)
 """RFC 5321, section 4.1.2, which RFC 5280, section 4.2.1.6, requires."""
@@ -56,15 +56,15 @@ def parse_name(text: str) -> ParsedName:
     """
     if _CONTROL.search(text):
         raise NameInvalid("a name must not contain control characters")
-    _, at, domain = text.lower().rpartition("@")
+    _, at_sign, domain = text.lower().rpartition("@")
     if text.count("@") > 1:
         raise NameInvalid("an email address must contain exactly one @")
     if "*" not in domain:
-        return ParsedName(text, domain, domain if at else "")
+        return ParsedName(text, domain, domain if at_sign else "")
     label, _, host = domain.partition(".")
     if domain.count("*") > 1 or "*" in host:
         raise NameInvalid("a wildcard must be a single * in the first label")
-    if at:
+    if at_sign:
         raise NameInvalid("an email address must not contain a wildcard")
     return ParsedName(text, host, wildcard=label)
 
@@ -93,9 +93,9 @@ def _is_host(text: str) -> bool:
 
 def is_nonstandard_host(text: str, *, allow_underscore: bool) -> bool:
     """Return whether a name is a host name apart from a partial wildcard (`web*.example.com`) or underscores."""
-    plain = text.replace("_", "x") if allow_underscore else text
-    label, _, parent = plain.partition(".")
-    return is_host(plain) or (is_wildcard_label(label) and "*" not in parent and is_host(parent))
+    normalized = text.replace("_", "x") if allow_underscore else text
+    label, _, parent = normalized.partition(".")
+    return is_host(normalized) or (is_wildcard_label(label) and "*" not in parent and is_host(parent))
 
 
 def is_mailbox(text: str) -> bool:
@@ -121,7 +121,7 @@ def is_uri(text: str) -> bool:
 
 def is_wildcard_label(label: str) -> bool:
     """Return whether a label is a valid wildcard with one `*`: `*`, `web*`, `*-1` or `w*b`."""
-    return len(label) <= LABEL_CHARACTERS_MAX and _WILD_LABEL.fullmatch(label) is not None
+    return len(label) <= LABEL_CHARACTERS_MAX and _WILDCARD_LABEL.fullmatch(label) is not None
 
 
 def parse_ip_address(text: str) -> IPv4Address | IPv6Address | None:

@@ -11,7 +11,7 @@ DIGITS: Final = 40
 MINUTE_DIGITS: Final = 8
 """The leading digits that encode the minute of issuance, in serial numbers that this engine generated."""
 
-_WRITTEN: Final = re.compile(rf"[0-9A-Fa-f]{{1,{DIGITS}}}")
+_SERIAL_PATTERN: Final = re.compile(rf"[0-9A-Fa-f]{{1,{DIGITS}}}")
 
 
 def generate_serial(now: int) -> int:
@@ -36,4 +36,4 @@ def format_serial(number: int) -> str:
 def parse_serial(text: str) -> int | None:
     """Parse a hexadecimal serial number, with optional colons or dashes. Return None if it is invalid."""
     digits = text.replace(":", "").replace("-", "")
-    return int(digits, 16) if _WRITTEN.fullmatch(digits) else None
+    return int(digits, 16) if _SERIAL_PATTERN.fullmatch(digits) else None

@@ -31,7 +31,7 @@ from strongroom_node.engines.pki.x509.template import CertificateTemplate, Exten
 
 _VERSION_3: Final = bytes.fromhex("a003020102")
 _EXTENSIONS: Final = 0xA3
-_OWN_ID: Final = bytes.fromhex("301d0603551d0e04160414")
+_SUBJECT_KEY_ID_PREFIX: Final = bytes.fromhex("301d0603551d0e04160414")
 """The encoded subjectKeyIdentifier extension, without its 20-byte value (RFC 5280, section 4.2.1.2)."""
 _EMPTY_NAME: Final = x509.Name([])
 
@@ -48,7 +48,7 @@ class IssuedCertificate(msgspec.Struct, frozen=True):
 
     der: bytes
     serial: int
-    ends: int
+    not_after: int = msgspec.field(name="ends")
 
 
 def to_issued_certificate(certificate: ParsedCertificate) -> IssuedCertificate:
@@ -65,7 +65,7 @@ class CASigner:
         self.name = name
         self.private = private
         self.key_id = key_id
-        self._ways: dict[RSASignatureOptions, tuple[bytes, tuple[Any, ...]]] = {}
+        self._algorithms: dict[RSASignatureOptions, tuple[bytes, tuple[Any, ...]]] = {}
 
     @cached_property
     def encoded_issuer(self) -> tuple[bytes, bytes]:
@@ -81,14 +81,19 @@ class CASigner:
         own_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
             point = der.get_member(key, 1)
-            own_id = _OWN_ID + hashlib.sha1(point[der.find_content_offset(point) + 1 :], usedforsecurity=False).digest()
+            own_id = (
+                _SUBJECT_KEY_ID_PREFIX
+                + hashlib.sha1(point[der.find_content_offset(point) + 1 :], usedforsecurity=False).digest()
+            )
         extensions = b"".join((*contents.extensions.values(), own_id, key_id))
         fields = (
             _VERSION_3,
             der.encode_integer(serial),
             algorithm,
             issuer,
-            der.encode_element(der.SEQUENCE, der.encode_time(contents.begins) + der.encode_time(contents.ends)),
+            der.encode_element(
+                der.SEQUENCE, der.encode_time(contents.not_before) + der.encode_time(contents.not_after)
+            ),
             contents.subject,
             key,
             der.encode_element(_EXTENSIONS, der.encode_element(der.SEQUENCE, extensions)),
@@ -98,7 +103,9 @@ class CASigner:
         signature = self.sign(body, options)
         yield
         return IssuedCertificate(
-            der.encode_element(der.SEQUENCE, body + algorithm + der.encode_bit_string(signature)), serial, contents.ends
+            der.encode_element(der.SEQUENCE, body + algorithm + der.encode_bit_string(signature)),
+            serial,
+            contents.not_after,
         )
 
     def sign_csr(self, extensions: Extensions, options: RSASignatureOptions) -> bytes:
@@ -118,14 +125,14 @@ class CASigner:
         """Sign the encoded body of a certificate, CSR or CRL."""
         return self.private.sign(body, *self._resolve_algorithm(options)[1])
 
-    def _resolve_algorithm(self, way: RSASignatureOptions) -> tuple[bytes, tuple[Any, ...]]:
+    def _resolve_algorithm(self, signature_options: RSASignatureOptions) -> tuple[bytes, tuple[Any, ...]]:
         """Return the DER algorithm identifier and the arguments for `sign`. The first call signs a dummy CSR."""
-        cached = self._ways.get(way)
+        cached = self._algorithms.get(signature_options)
         if cached is None:
-            options = build_signing_options(self.private, way)
-            tried = x509.CertificateSigningRequestBuilder(_EMPTY_NAME).sign(self.private, **options)
-            algorithm = der.get_member(tried.public_bytes(Encoding.DER), 1)
-            cached = self._ways[way] = algorithm, _build_sign_arguments(self.private, options)
+            options = build_signing_options(self.private, signature_options)
+            dummy_csr = x509.CertificateSigningRequestBuilder(_EMPTY_NAME).sign(self.private, **options)
+            algorithm = der.get_member(dummy_csr.public_bytes(Encoding.DER), 1)
+            cached = self._algorithms[signature_options] = algorithm, _build_sign_arguments(self.private, options)
         return cached
 
 
@@ -135,10 +142,13 @@ def build_signing_options(key: PrivateKey, options: RSASignatureOptions) -> dict
         return {"algorithm": None}
     if isinstance(key, ec.EllipticCurvePrivateKey):
         return {"algorithm": HASHES[min(max(key.key_size, 256), 512)]}
-    chosen = HASHES[validate_hash_bits("rsa", options.hash_bits)]
+    hash_algorithm = HASHES[validate_hash_bits("rsa", options.hash_bits)]
     if not options.use_pss:
-        return {"algorithm": chosen}
-    return {"algorithm": chosen, "rsa_padding": padding.PSS(padding.MGF1(chosen), padding.PSS.DIGEST_LENGTH)}
+        return {"algorithm": hash_algorithm}
+    return {
+        "algorithm": hash_algorithm,
+        "rsa_padding": padding.PSS(padding.MGF1(hash_algorithm), padding.PSS.DIGEST_LENGTH),
+    }
 
 
 def _build_sign_arguments(key: PrivateKey, options: dict[str, Any]) -> tuple[Any, ...]:

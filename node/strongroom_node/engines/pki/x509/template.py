@@ -29,7 +29,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.memo import memoize
 
 _USAGES: Final = {name.lower(): name for name in KEY_USAGES}
-_EXTENDED: Final = {
+_EXTENDED_USAGES: Final = {
     "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
     "serverauth": ExtendedKeyUsageOID.SERVER_AUTH,
     "clientauth": ExtendedKeyUsageOID.CLIENT_AUTH,
@@ -83,8 +83,8 @@ class CertificateTemplate(msgspec.Struct, frozen=True):
     """The contents of a certificate apart from its key and issuer. The subject is DER; times are Unix seconds."""
 
     subject: bytes
-    begins: int
-    ends: int
+    not_before: int = msgspec.field(name="begins")
+    not_after: int = msgspec.field(name="ends")
     extensions: Extensions
 
 
@@ -104,7 +104,7 @@ def _encode_subject(role: Role, allowed: ApprovedRequest) -> bytes:
 
 def _encode_alternative_names(allowed: ApprovedRequest) -> bytes:
     """Encode the SANs that `evaluate_request` allowed, or return b"" if there are none. Raises BadRequest."""
-    names = [_encode_other_name(oid, value) for oid, value in allowed.others]
+    names = [_encode_other_name(oid, value) for oid, value in allowed.other_sans]
     names += [der.encode_element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
     names += [der.encode_element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]
     names += [der.encode_element(IP, ip_address(address).packed) for address in allowed.addresses]
@@ -126,7 +126,7 @@ def list_unknown_usage_warnings(role: Role) -> list[str]:
     """Return a warning for each key usage of a role that has no effect."""
     return [
         f'unknown {field} "{name[:64]}" was ignored'
-        for field, supported in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED))
+        for field, supported in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED_USAGES))
         for name in getattr(role, field)
         if name.strip() and name.strip().lower() not in supported
     ]
@@ -149,7 +149,7 @@ def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints,
 def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
     names = {name for flag, name in _FLAGS.items() if getattr(role, flag)}
     names |= {name.strip().lower() for name in role.ext_key_usage}
-    usages = [oid for name, oid in _EXTENDED.items() if name in names]
+    usages = [oid for name, oid in _EXTENDED_USAGES.items() if name in names]
     usages += [parse_oid(text) for text in role.ext_key_usage_oids]
     return x509.ExtendedKeyUsage(dict.fromkeys(usages)) if usages else None
 
@@ -157,11 +157,11 @@ def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
 @memoize
 def encode_url_extensions(addresses: CertificateURLs) -> Extensions:
     """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
-    places = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
-    places += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
+    access_locations = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
+    access_locations += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
     extensions: Extensions = {}
-    if places:
-        access = [x509.AccessDescription(kind, x509.UniformResourceIdentifier(url)) for kind, url in places]
+    if access_locations:
+        access = [x509.AccessDescription(kind, x509.UniformResourceIdentifier(url)) for kind, url in access_locations]
         _add_extension(extensions, x509.AuthorityInformationAccess(access))
     if addresses.crl_distribution_points:
         _add_extension(
@@ -193,8 +193,8 @@ def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
     if role.basic_constraints_valid_for_non_ca:
         add_basic_constraints(extensions, BasicConstraints(is_ca=False))
     add_key_usage(extensions, parse_key_usage(role.key_usage))
-    if (extended := _build_extended_key_usage(role)) is not None:
-        _add_extension(extensions, extended)
+    if (extended_usage := _build_extended_key_usage(role)) is not None:
+        _add_extension(extensions, extended_usage)
     if role.policy_identifiers:
         _add_extension(extensions, x509.CertificatePolicies(map(parse_policy, role.policy_identifiers)))
     return rdns, extensions
@@ -212,7 +212,7 @@ def build_leaf_template(
     if csr is not None:
         _copy_extensions(csr, extensions)
     extensions.update(encode_url_extensions(addresses))
-    return CertificateTemplate(subject, allowed.lifetime.begins, allowed.lifetime.ends, extensions)
+    return CertificateTemplate(subject, allowed.lifetime.not_before, allowed.lifetime.not_after, extensions)
 
 
 def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
@@ -221,7 +221,7 @@ def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
         check_extensions(csr.extensions)
     except der.DERInvalid as error:
         raise BadRequest(f"an extension of the CSR is not valid in a certificate: {error}") from None
-    extensions.update({oid: each.encode() for oid, each in csr.extensions.items() if oid not in _NOT_COPIED})
+    extensions.update({oid: extension.encode() for oid, extension in csr.extensions.items() if oid not in _NOT_COPIED})
     constraints = decode_basic_constraints(csr.extensions)
     if constraints is not None and not constraints.is_ca:
         is_critical = csr.extensions[ExtensionOID.BASIC_CONSTRAINTS].is_critical

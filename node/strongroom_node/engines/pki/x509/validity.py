@@ -32,7 +32,7 @@ class IssuanceRejected(Exception):
 
     def __init__(self, text: str, rule: str) -> None:
         super().__init__(text)
-        self.refusal = RuleViolation(text, rule)
+        self.violation = RuleViolation(text, rule)
 
 
 class ValidityRequest(msgspec.Struct, frozen=True):
@@ -55,8 +55,8 @@ class ValidityLimits(msgspec.Struct, frozen=True):
 class ValidityPeriod(msgspec.Struct, frozen=True):
     """A validity period, with the warnings from computing it."""
 
-    begins: int
-    ends: int
+    not_before: int = msgspec.field(name="begins")
+    not_after: int = msgspec.field(name="ends")
     warnings: tuple[str, ...] = ()
 
 
@@ -82,7 +82,7 @@ def format_timestamp(seconds: int) -> str:
 
 def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLimits, now: int) -> ValidityPeriod:
     """Compute the validity period of a certificate. Raises IssuanceRejected."""
-    begins, backdating = _choose_not_before(role, requested, now)
+    not_before, backdating_warnings = _choose_not_before(role, requested, now)
     not_after, warnings = _choose_not_after(role, requested, limits, now)
     if limits.issuer_not_after is not None:
         not_after = _limit_to_issuer_expiry(not_after, limits.issuer_not_after, limits.behavior, now)
@@ -94,7 +94,7 @@ def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLim
             f"notAfter of {format_timestamp(not_after)} that is beyond the maximum timestamp of {role.not_after_bound}",
             f"not_after_bound: certificates must expire by {role.not_after_bound}",
         )
-    return ValidityPeriod(begins, not_after, warnings + backdating)
+    return ValidityPeriod(not_before, not_after, warnings + backdating_warnings)
 
 
 def _choose_not_before(role: Role, requested: ValidityRequest, now: int) -> tuple[int, tuple[str, ...]]:
@@ -109,21 +109,21 @@ def _choose_not_before(role: Role, requested: ValidityRequest, now: int) -> tupl
             "not_before_bound is set to forbid. not_before cannot be provided.",
             "not_before_bound: the role forbids setting not_before",
         )
-    begins = parse_timestamp(requested.not_before, "not_before")
-    if role.not_before_bound == "duration" and begins < now - role.not_before_duration:
+    not_before = parse_timestamp(requested.not_before, "not_before")
+    if role.not_before_bound == "duration" and not_before < now - role.not_before_duration:
         raise IssuanceRejected(
             "not_before_bound is set to duration. Cannot satisfy request as it would result in notBefore of "
-            f"{format_timestamp(begins)} that is older than the allowed not_before_duration of "
+            f"{format_timestamp(not_before)} that is older than the allowed not_before_duration of "
             f"{format_duration(role.not_before_duration)}",
             "not_before_bound: a certificate can be backdated by at most not_before_duration",
         )
-    if begins < default and role.not_before_bound == "permit" and not role.allow_backdating:
+    if not_before < default and role.not_before_bound == "permit" and not role.allow_backdating:
         warning = (
             f"not_before was moved to {format_timestamp(default)}: the role backdates certificates by at most "
             "not_before_duration, unless it has allow_backdating=true"
         )
         return default, (warning,)
-    return begins, ()
+    return not_before, ()
 
 
 def _choose_not_after(

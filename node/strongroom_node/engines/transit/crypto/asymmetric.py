@@ -103,11 +103,11 @@ class SigningVersion(KeyVersion, ABC):
         return self
 
     @abstractmethod
-    def sign(self, data: bytes, how: SignatureOptions) -> bytes:
+    def sign(self, data: bytes, options: SignatureOptions) -> bytes:
         """Sign the data. Raise BadRequest if the options do not apply to the key type."""
 
     @abstractmethod
-    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:
+    def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:
         """Return whether the signature is valid. Raise BadRequest if it is malformed."""
 
 
@@ -128,64 +128,68 @@ class RSAVersion(SigningVersion):
         key: TransitKey,
         plaintext: bytes,
         context: bytes,  # noqa: ARG002
-        associated: bytes,
+        associated_data: bytes,
         random: Random = random_bytes,  # noqa: ARG002  -- OpenSSL generates the padding's randomness
     ) -> bytes:
         """Encrypt a message. Raise BadRequest if it is too long for the key size."""
-        _reject_associated_data(key, associated)
+        _reject_associated_data(key, associated_data)
         try:
             return cast("rsa.RSAPublicKey", self.get_public_key()).encrypt(plaintext, self._encryption_padding)
         except ValueError:
             raise BadRequest("failed to RSA encrypt the plaintext: message too long for RSA key size") from None
 
-    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:  # noqa: ARG002
         """Decrypt a ciphertext, in up to 3 ms. The error does not reveal why a ciphertext is invalid."""
-        _reject_associated_data(key, associated)
+        _reject_associated_data(key, associated_data)
         private = cast("rsa.RSAPrivateKey", self.require_private_key(_NO_PRIVATE_TO_DECRYPT))
         try:
             return private.decrypt(blob, self._encryption_padding)
         except ValueError:
             raise BadRequest("failed to RSA decrypt the ciphertext: decryption error") from None
 
-    def sign(self, data: bytes, how: SignatureOptions) -> bytes:
+    def sign(self, data: bytes, options: SignatureOptions) -> bytes:
         """Sign the data, in up to 3 ms."""
         private = cast("rsa.RSAPrivateKey", self.require_private_key())
         try:
             return private.sign(
-                how.compute_digest(data), self._select_signature_padding(how, is_new=True), _select_prehash(how)
+                options.compute_digest(data),
+                self._select_signature_padding(options, is_new=True),
+                _select_prehash(options),
             )
         except ValueError:
-            raise BadRequest(_describe_input_error(how)) from None
+            raise BadRequest(_describe_input_error(options)) from None
 
-    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:
+    def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:
         """Return whether the RSA signature is valid."""
         public = cast("rsa.RSAPublicKey", self.get_public_key())
         try:
             public.verify(
                 signature,
-                how.compute_digest(data),
-                self._select_signature_padding(how, is_new=False),
-                _select_prehash(how),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
+                options.compute_digest(data),
+                self._select_signature_padding(options, is_new=False),
+                _select_prehash(options),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
             )
         except InvalidSignature:
             return False
         except ValueError:
-            raise BadRequest(_describe_input_error(how)) from None
+            raise BadRequest(_describe_input_error(options)) from None
         return True
 
-    def _select_signature_padding(self, how: SignatureOptions, *, is_new: bool) -> padding.AsymmetricPadding:
-        if how.scheme == "pkcs1v15":
+    def _select_signature_padding(self, options: SignatureOptions, *, is_new: bool) -> padding.AsymmetricPadding:
+        if options.scheme == "pkcs1v15":
             return padding.PKCS1v15()
-        if how.scheme != "pss":
-            raise BadRequest(f"unsupported rsa signature algorithm {how.scheme[:32]}")
-        if how.hash is None:
+        if options.scheme != "pss":
+            raise BadRequest(f"unsupported rsa signature algorithm {options.scheme[:32]}")
+        if options.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
-        longest = self.kind.bits // 8 - how.hash.digest_size - 2
-        if how.salt > longest:
-            raise BadRequest(f"requested salt length {how.salt} is invalid")
-        if how.salt == SALT_AUTO:
-            return padding.PSS(padding.MGF1(how.hash), longest if is_new else padding.PSS.AUTO)
-        return padding.PSS(padding.MGF1(how.hash), how.hash.digest_size if how.salt == SALT_HASH else how.salt)
+        longest = self.kind.bits // 8 - options.hash.digest_size - 2
+        if options.salt > longest:
+            raise BadRequest(f"requested salt length {options.salt} is invalid")
+        if options.salt == SALT_AUTO:
+            return padding.PSS(padding.MGF1(options.hash), longest if is_new else padding.PSS.AUTO)
+        return padding.PSS(
+            padding.MGF1(options.hash), options.hash.digest_size if options.salt == SALT_HASH else options.salt
+        )
 
 
 class _PKCS1v15Version(RSAVersion):
@@ -204,35 +208,35 @@ class _PKCS1v15Version(RSAVersion):
     def _load(self) -> PrivateKey:
         return self._oaep.require_private_key()
 
-    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:
         """Decrypt, trying OAEP first.
 
         Earlier releases ignored `padding_scheme` and encrypted with OAEP. Implicit rejection would turn those
         ciphertexts into garbage without an error.
         """
         try:
-            return self._oaep.decrypt(key, blob, context, associated)
+            return self._oaep.decrypt(key, blob, context, associated_data)
         except BadRequest:
-            return super().decrypt(key, blob, context, associated)
+            return super().decrypt(key, blob, context, associated_data)
 
 
-def _reject_associated_data(key: TransitKey, associated: bytes) -> None:
-    if associated:
+def _reject_associated_data(key: TransitKey, associated_data: bytes) -> None:
+    if associated_data:
         raise BadRequest(f"'associated_data' provided for non-AEAD cipher suite {key.type}")
 
 
-def _select_prehash(how: SignatureOptions) -> utils.Prehashed | utils.NoDigestInfo:
-    if how.hash is not None:
-        return utils.Prehashed(how.hash)
-    if not how.prehashed:
+def _select_prehash(options: SignatureOptions) -> utils.Prehashed | utils.NoDigestInfo:
+    if options.hash is not None:
+        return utils.Prehashed(options.hash)
+    if not options.prehashed:
         raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
     return utils.NoDigestInfo()
 
 
-def _describe_input_error(how: SignatureOptions) -> str:
-    if how.hash is None:
+def _describe_input_error(options: SignatureOptions) -> str:
+    if options.hash is None:
         return "message too long for RSA key size"
-    return f"prehashed input must have the {how.hash.digest_size} bytes of its hash"
+    return f"prehashed input must have the {options.hash.digest_size} bytes of its hash"
 
 
 class ECDSAVersion(SigningVersion):
@@ -240,21 +244,21 @@ class ECDSAVersion(SigningVersion):
 
     __slots__ = ()
 
-    def sign(self, data: bytes, how: SignatureOptions) -> bytes:
+    def sign(self, data: bytes, options: SignatureOptions) -> bytes:
         """Sign the data with ECDSA."""
         private = cast("ec.EllipticCurvePrivateKey", self.require_private_key())
-        digest, algorithm = self._prepare_digest(data, how)
+        digest, algorithm = self._prepare_digest(data, options)
         signature = private.sign(digest, algorithm)
-        if not how.is_jws:
+        if not options.is_jws:
             return signature
         r, s = utils.decode_dss_signature(signature)
         return r.to_bytes(self._size, "big") + s.to_bytes(self._size, "big")
 
-    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:
+    def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:
         """Return whether the ECDSA signature is valid."""
         public = cast("ec.EllipticCurvePublicKey", self.get_public_key())
-        digest, algorithm = self._prepare_digest(data, how)
-        if how.is_jws:
+        digest, algorithm = self._prepare_digest(data, options)
+        if options.is_jws:
             if len(signature) != 2 * self._size:
                 return False
             r, s = (int.from_bytes(part, "big") for part in (signature[: self._size], signature[self._size :]))
@@ -284,16 +288,16 @@ class ECDSAVersion(SigningVersion):
         curve = self.kind.curve
         return 0 if curve is None else (curve.key_size + 7) // 8
 
-    def _prepare_digest(self, data: bytes, how: SignatureOptions) -> tuple[bytes, ec.ECDSA]:
+    def _prepare_digest(self, data: bytes, options: SignatureOptions) -> tuple[bytes, ec.ECDSA]:
         """Truncate the digest to its leftmost bits, as many as the curve has (FIPS 186-5, section 6.4.1).
 
         A prehashed input can differ in length from the named hash, so the digest is padded to a length that the library
         accepts. Leading zeros do not change its value. Returns the digest and the signature algorithm.
         """
-        if how.hash is None:
+        if options.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
         algorithm = _BY_SIZE[self._size]
-        digest = how.compute_digest(data)
+        digest = options.compute_digest(data)
         if self._size < _P521_BYTES:
             digest = digest[: self._size]
         elif len(digest) > algorithm.digest_size:
@@ -326,11 +330,11 @@ class Ed25519Version(SigningVersion):
         seed = derive_key_bytes(key.kdf, self.stored.secret, context, SEED_BYTES)
         return Ed25519Version(build_ed25519_record(ed25519.Ed25519PrivateKey.from_private_bytes(seed)))
 
-    def sign(self, data: bytes, how: SignatureOptions) -> bytes:  # noqa: ARG002  -- the hash is fixed
+    def sign(self, data: bytes, options: SignatureOptions) -> bytes:  # noqa: ARG002  -- the hash is fixed
         """Sign the data directly, ignoring the requested hash algorithm."""
         return cast("ed25519.Ed25519PrivateKey", self.require_private_key()).sign(data)
 
-    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:  # noqa: ARG002  -- the hash is fixed
+    def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:  # noqa: ARG002  -- the hash is fixed
         """Return whether the Ed25519 signature is valid."""
         try:
             cast("ed25519.Ed25519PublicKey", self.get_public_key()).verify(signature, data)

@@ -29,7 +29,7 @@ def derive_key_bytes(kdf: str, secret: bytes, context: bytes, size: int) -> byte
     return compute_hmac_sha256(secret, b"\x00\x00\x00\x00" + context + _COUNTER_END)[:size]
 
 
-def derive_convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, size: int) -> bytes:
+def derive_convergent_nonce(secret: bytes, plaintext: bytes, associated_data: bytes, size: int) -> bytes:
     """Derive the nonce for a plaintext from a context's nonce key.
 
     The nonce must also depend on the associated data. Otherwise one nonce would authenticate the same plaintext with
@@ -38,7 +38,7 @@ def derive_convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, 
     ciphertext.
     """
     digest = compute_hmac_sha256(secret, plaintext)
-    return (compute_hmac_sha256(secret, digest + associated) if associated else digest)[:size]
+    return (compute_hmac_sha256(secret, digest + associated_data) if associated_data else digest)[:size]
 
 
 def compute_hmac_sha256(key: bytes, data: bytes) -> bytes:

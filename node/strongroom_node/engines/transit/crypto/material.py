@@ -70,7 +70,7 @@ class KeyVersion:
         key: TransitKey,
         plaintext: bytes,  # noqa: ARG002
         context: bytes,  # noqa: ARG002
-        associated: bytes,  # noqa: ARG002
+        associated_data: bytes,  # noqa: ARG002
         random: Random = random_bytes,  # noqa: ARG002
     ) -> bytes:
         """Encrypt a plaintext. Raise BadRequest if the key type or the input does not allow it.
@@ -80,8 +80,8 @@ class KeyVersion:
         """
         raise BadRequest(f"message encryption not supported for key type {key.type}")
 
-    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
-        """Decrypt the output of `seal`. Raise BadRequest for any other input."""
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:  # noqa: ARG002
+        """Decrypt the output of `encrypt`. Raise BadRequest for any other input."""
         raise BadRequest(f"message decryption not supported for key type {key.type}")
 
     def with_padding(self, scheme: str) -> "KeyVersion":  # noqa: ARG002  -- only RSA has a padding scheme
@@ -99,13 +99,13 @@ class CipherVersion(KeyVersion):
         self._cipher = self._create_cipher(stored.secret)
 
     def _create_cipher(self, secret: bytes) -> AEADCipher:
-        make = self.kind.cipher
-        if make is None:
+        cipher_class = self.kind.cipher
+        if cipher_class is None:
             raise ValueError(f"{self.kind.name} is not a cipher")
-        return make(secret)
+        return cipher_class(secret)
 
     def encrypt(
-        self, key: TransitKey, plaintext: bytes, context: bytes, associated: bytes, random: Random = random_bytes
+        self, key: TransitKey, plaintext: bytes, context: bytes, associated_data: bytes, random: Random = random_bytes
     ) -> bytes:
         """Encrypt a plaintext and return the nonce, ciphertext and tag, concatenated."""
         size = self.kind.nonce_bytes
@@ -113,15 +113,15 @@ class CipherVersion(KeyVersion):
         if not key.derived:
             nonce = random(size)
         elif key.convergent:
-            derived = self._derive_key(key, context)
-            cipher = self._create_cipher(derived[:-NONCE_KEY_BYTES])
-            nonce = derive_convergent_nonce(derived[-NONCE_KEY_BYTES:], plaintext, associated, size)
+            derived_key = self._derive_key(key, context)
+            cipher = self._create_cipher(derived_key[:-NONCE_KEY_BYTES])
+            nonce = derive_convergent_nonce(derived_key[-NONCE_KEY_BYTES:], plaintext, associated_data, size)
         else:
             cipher = self._create_cipher(self._derive_key(key, context))
             nonce = random(size)
-        return nonce + cipher.encrypt(nonce, plaintext, associated or None)  # None equals b"" and is 1/8 faster
+        return nonce + cipher.encrypt(nonce, plaintext, associated_data or None)  # None equals b"" and is 1/8 faster
 
-    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:
         """Authenticate and decrypt a ciphertext."""
         size = self.kind.nonce_bytes
         if len(blob) < size + _TAG_BYTES:
@@ -130,7 +130,7 @@ class CipherVersion(KeyVersion):
         if key.derived:
             cipher = self._create_cipher(self._derive_key(key, context)[: self.kind.key_bytes])
         try:
-            return cipher.decrypt(blob[:size], blob[size:], associated or None)
+            return cipher.decrypt(blob[:size], blob[size:], associated_data or None)
         except InvalidTag:
             raise BadRequest("cipher: message authentication failed") from None
 

@@ -74,7 +74,7 @@ def _read_role(fields: JSONFields) -> Role:
     cidrs = fields.texts("bound_cidr_list_list") or oldest_cidrs or cidrs  # as in Vault, the legacy fields win
     role = Role(
         role_id=fields.text("role_id"),
-        folder=generate_secret_id_prefix(),
+        secret_id_prefix=generate_secret_id_prefix(),
         hash_key=hash_key,
         uses_hmac=True,
         bind_secret_id=fields.boolean("bind_secret_id"),
@@ -101,7 +101,7 @@ def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: 
                 raise Obsolete
             item.path = f"role/{name}/secret-id-accessor/{accessor}"
             secret = _read_secret_id(fields, validate_name(accessor))
-            put_secret_id(item.tx, f"{role.folder}/{bytes.fromhex(record.name).hex()}", secret)
+            put_secret_id(item.tx, f"{role.secret_id_prefix}/{bytes.fromhex(record.name).hex()}", secret)
             item.report_write_time(secret.updated)
 
 

@@ -151,7 +151,7 @@ def _read_list_entry(fields: JSONFields) -> ListEntry:
         role=fields.text("role"),
         nonce=fields.text("client_nonce"),
         pending_time=fields.text("pending_time"),
-        once=fields.boolean("disallow_reauthentication"),
+        disallow_reauthentication=fields.boolean("disallow_reauthentication"),
     )
 
 

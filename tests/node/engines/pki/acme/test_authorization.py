@@ -35,7 +35,9 @@ async def create_ready_order(client):
     name = order["authorizations"][0].rpartition("/")[2]
     with client.mounted.engine.view.transaction() as tx:
         pending = AUTHORIZATIONS.get(tx, name)
-        AUTHORIZATIONS.put(tx, name, pending, msgspec.structs.replace(pending, status="valid", tried="http-01"))
+        AUTHORIZATIONS.put(
+            tx, name, pending, msgspec.structs.replace(pending, status="valid", attempted_challenge="http-01")
+        )
     await tx.commit()
     return order
 

@@ -69,8 +69,8 @@ def test_openssl_verifies_the_crl(tmp_path, kind):
     authority = x509.BasicConstraints(True, None)
     contents = CertificateTemplate(
         subject=NAME.public_bytes(),
-        begins=NOW,
-        ends=NOW + 10**9,
+        not_before=NOW,
+        not_after=NOW + 10**9,
         extensions={authority.oid: encode_extension(authority, critical=True)},
     )
     root = tmp_path / "root.pem"

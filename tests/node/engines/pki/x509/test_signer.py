@@ -63,7 +63,9 @@ def test_tbs_certificate_equals_that_of_the_cryptography_builder(kind, subject_k
     extensions = [(x509.BasicConstraints(ca=False, path_length=None), True), (names, False)]
     signer = CASigner(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     encoded = {extension.oid: encode_extension(extension, critical=critical) for extension, critical in extensions}
-    contents = CertificateTemplate(subject=subject.public_bytes(), begins=times[0], ends=times[1], extensions=encoded)
+    contents = CertificateTemplate(
+        subject=subject.public_bytes(), not_before=times[0], not_after=times[1], extensions=encoded
+    )
     issued = run_unbatched(signer.sign_certificate(contents, serial, encode_public_der(public), options))
 
     not_before, not_after = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
@@ -82,7 +84,7 @@ def test_tbs_certificate_equals_that_of_the_cryptography_builder(kind, subject_k
 def test_signature_verifies_for_every_key_type(kind):
     private, options = KEYS[kind]
     signer = CASigner(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    contents = CertificateTemplate(subject=ISSUER.public_bytes(), begins=0, ends=1, extensions={})
+    contents = CertificateTemplate(subject=ISSUER.public_bytes(), not_before=0, not_after=1, extensions={})
     for serial in (1, 2):
         issued = run_unbatched(
             signer.sign_certificate(contents, serial, encode_public_der(private.public_key()), options)

@@ -42,7 +42,7 @@ def format_offset(seconds):
 )
 def test_validity_follows_the_role_request_and_limits(role, fields, limits, not_before, not_after):
     validity = compute_validity(Role(**role), ValidityRequest(**fields), replace(LIMITS, **limits), NOW)
-    assert (validity.begins - NOW, validity.ends - NOW) == (not_before, not_after)
+    assert (validity.not_before - NOW, validity.not_after - NOW) == (not_before, not_after)
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_validity_follows_the_role_request_and_limits(role, fields, limits, not_
 def test_invalid_validity_request_is_rejected_by_its_rule(role, fields, limits, rule):
     with pytest.raises(IssuanceRejected) as raised:
         compute_validity(Role(**role), ValidityRequest(**fields), replace(LIMITS, **limits), NOW)
-    assert raised.value.refusal.rule.partition(":")[0] == rule
+    assert raised.value.violation.rule.partition(":")[0] == rule
 
 
 def test_capped_ttl_gives_a_warning():
@@ -88,16 +88,16 @@ def test_not_after_may_reach_its_bound_but_not_exceed_it_by_a_second(role, limit
         request = ValidityRequest(not_after=format_offset(seconds))
         return compute_validity(Role(**role), request, replace(LIMITS, **limits), NOW)
 
-    assert compute(100).ends == NOW + 100
+    assert compute(100).not_after == NOW + 100
     with pytest.raises(IssuanceRejected):
         compute(101)
 
 
 def test_not_after_of_the_role_overrides_that_of_the_request():
     request = ValidityRequest(not_after=format_offset(5000))
-    assert compute_validity(Role(not_after=format_offset(50)), request, LIMITS, NOW).ends == NOW + 50
+    assert compute_validity(Role(not_after=format_offset(50)), request, LIMITS, NOW).not_after == NOW + 50
 
 
 @pytest.mark.parametrize(("role", "ttl"), [({"max_ttl": 100}, 101), ({"max_ttl": 100, "ttl": 101}, 0)])
 def test_ttl_one_second_above_max_ttl_is_capped(role, ttl):
-    assert compute_validity(Role(**role), ValidityRequest(ttl=ttl), LIMITS, NOW).ends == NOW + 100
+    assert compute_validity(Role(**role), ValidityRequest(ttl=ttl), LIMITS, NOW).not_after == NOW + 100

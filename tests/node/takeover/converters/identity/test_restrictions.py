@@ -184,7 +184,7 @@ async def test_oidc_records_keep_their_restrictions(tmp_path):
         assert await read("assignment/star") == {"entity_ids": (), "group_ids": ("a",)}
         assert not (await read("provider/default"))["allowed_client_ids"]
         stored = KEYS.get(node.core.components.identity.oidc, "old")
-        assert (stored.signing.public["kid"], stored.following.public["alg"], stored.retired) == ("old", "ES256", ())
+        assert (stored.signing.public["kid"], stored.next_key.public["alg"], stored.retired) == ("old", "ES256", ())
     assert list(list_reasons(node.report)) == ["identity/oidc/client/machine", "identity/oidc/provider/default"]
 
 

@@ -104,7 +104,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
         status=fields.choice("status", _STATUSES),
         contact=fields.texts("contact"),
         binding=(JSONFields(binding).text("key-id") or _UNKNOWN_BINDING) if binding else "",
-        until=int(fields.time("account-max-cert-expiry")),
+        last_not_after=int(fields.time("account-max-cert-expiry")),
         revoked=int(fields.time("account-revoked-date")),
     )
     ACCOUNTS.put(item.tx, account_id, None, account)

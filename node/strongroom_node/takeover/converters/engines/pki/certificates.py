@@ -110,10 +110,12 @@ def _put_revocation(
     issuer = issuers.by_id.get(issuer_id)
     not_after = int(certificate.not_valid_after_utc.timestamp())
     if (packed := tx.get(REVOKED + serial)) is not None:
-        if issuer is not None and issuer.ca_id != records.decode_revoked(packed).authority:
+        if issuer is not None and issuer.ca_id != records.decode_revoked(packed).ca_id:
             put_pending_entry(tx, issuer.ca_id, not_after, serial, encode_entry(certificate.serial_number, time))
         return
-    revocation = RevocationRecord(authority=issuer.ca_id if issuer else "", time=time, ends=not_after, issuer=issuer_id)
+    revocation = RevocationRecord(
+        ca_id=issuer.ca_id if issuer else "", time=time, not_after=not_after, issuer=issuer_id
+    )
     if issuer is not None and issuer.certificate != certificate:  # a root is not on its own CRL
         record_revocation(tx, certificate.serial_number, revocation)
         return

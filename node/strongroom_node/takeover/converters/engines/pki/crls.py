@@ -95,21 +95,26 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
     if complete and highest >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
         head = CRLHead(
             number=complete.number,
-            made=complete.this_update,
-            ends=complete.next_update,
-            opening=complete.der,
-            closing=b"",
+            this_update=complete.this_update,
+            next_update=complete.next_update,
+            header=complete.der,
+            trailer=b"",
         )
         adopt_crl(engine, ca_id, head, listed)
         if delta:
-            stored = DeltaCRL(number=delta.number, made=delta.this_update, ends=delta.next_update, list=delta.der)
+            stored = DeltaCRL(
+                number=delta.number, this_update=delta.this_update, next_update=delta.next_update, list=delta.der
+            )
             with mount.view.transaction() as tx:
                 tx.put(f"{CRLS}{ca_id}/delta", records.encode(stored))
         for crl in old_crls:
             mount.store.settle(crl.record.number, Outcome.CARRIED)
         return
     adopt_crl(
-        engine, ca_id, CRLHead(number=max(highest, last_number), made=0, ends=0, opening=b"", closing=b""), listed
+        engine,
+        ca_id,
+        CRLHead(number=max(highest, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
+        listed,
     )
     if find_revocation_signer(engine, ca_id) is not None:
         mount.conversion.run(publish_crl(engine, ca_id))
@@ -122,6 +127,6 @@ def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevo
     for entry in crl:
         serial = format_serial_key(entry.serial_number)
         if packed := mount.view.get(REVOKED + serial):
-            key = build_pending_key(ca_id, records.decode_revoked(packed).ends, serial)
+            key = build_pending_key(ca_id, records.decode_revoked(packed).not_after, serial)
             if mount.view.index_of(key):
                 yield key
