@@ -107,6 +107,7 @@ class Core:
         self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
+        self._is_awaiting_init = False
         store.log.after_apply(components.watchers.notify_write)
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
@@ -184,6 +185,7 @@ class Core:
             )
             return
         await self.seal_manager.start()
+        self._is_awaiting_init = not self.seal_manager.is_initialized
         joiner = self.cluster.joiner
         if joiner is not None and self.config.retry_join and not self.seal_manager.is_initialized:
             joiner.start(self.config.retry_join, non_voter=self.config.joins_as_non_voter)
@@ -333,6 +335,17 @@ class Core:
     def on_locked_out(self) -> None:
         """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
         self.lifetime_tasks.start("opening", self._seal_and_auto_unseal)
+
+    def on_store_initialized(self) -> None:
+        """Auto-unseal, once, if another node has initialized a shared database since this node started.
+
+        A database that was initialized earlier is left to `auto_unseal`: a second attempt would seal the node again.
+        """
+        if not self._is_awaiting_init:
+            return
+        self._is_awaiting_init = False
+        if self.seal_manager.has_recovery_keys and self.store.barrier.is_sealed and not self.store.log.is_active:
+            self.lifetime_tasks.start("opening", self._seal_and_auto_unseal)
 
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""

@@ -70,6 +70,16 @@ def test_three_nodes_on_one_database_replicate_back_up_and_fail_over(tmp_path, d
             assert cluster.root(reader, "GET", "secret/data/a").data["data"] == {"v": 5}
 
 
+def test_node_that_catches_up_at_startup_auto_unseals_only_once(tmp_path, postgres):
+    with running_database_cluster(tmp_path, postgres.url, 1, table="catching_up") as cluster:
+        node = cluster.add()
+        cluster.start(node)
+        cluster.unseal(node)
+        cluster.root(node, "POST", "sys/mounts/secret", {"type": "kv"})
+        assert "vault is sealed" not in node.log
+        assert node.log.count("vault is unsealed") == 1
+
+
 def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, database_server):
     raft = Cluster(tmp_path / "raft", 1)
     database = DatabaseCluster(tmp_path / "database", database_server.url, 1, table="restored")

@@ -68,8 +68,7 @@ class DatabaseBackend(ClusterComponents):
         self.peers = self.archives = self.drill_cluster = self
         self._core = core
         self._readiness = ReadinessProbe(store.log)
-        self._was_initialized = False
-        self._is_bootstrapping: asyncio.TimerHandle | None = None
+        self._bootstrap_timer: asyncio.TimerHandle | None = None
         self._lock = lock
         if lock is not None:
             keyring = store.barrier.keyring
@@ -86,7 +85,7 @@ class DatabaseBackend(ClusterComponents):
         if not self.log.is_active or self.store.barrier.keyring.is_initialized:
             await self._release_leadership()
             raise BadRequest("another node is being initialized or is already initialized; check its status")
-        self._is_bootstrapping = asyncio.get_running_loop().call_later(
+        self._bootstrap_timer = asyncio.get_running_loop().call_later(
             BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap
         )
 
@@ -109,8 +108,8 @@ class DatabaseBackend(ClusterComponents):
 
     async def on_unsealed(self) -> None:
         """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
-        if self._is_bootstrapping is not None:
-            self._is_bootstrapping.cancel()
+        if self._bootstrap_timer is not None:
+            self._bootstrap_timer.cancel()
         self._certificate.invalidate()
         try:
             self._certificate.renew()
@@ -252,11 +251,8 @@ class DatabaseBackend(ClusterComponents):
         if not self._certificate.is_issued and not barrier.is_sealed:
             with suppress(OSError):  # the echo loop retries, and logs the error
                 self._certificate.renew()  # the first CA may have arrived
-        is_initialized = barrier.keyring.is_initialized
-        was_initialized_by_peer = is_initialized and not self._was_initialized and not self.log.is_active
-        if was_initialized_by_peer and self._core.seal_manager.has_recovery_keys and barrier.is_sealed:
-            self._core.on_locked_out()  # auto-unseal after another node has initialized the cluster
-        self._was_initialized = is_initialized
+        if barrier.keyring.is_initialized:
+            self._core.on_store_initialized()
 
     def _on_state_replaced(self) -> None:
         """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
