@@ -89,6 +89,8 @@ class SourceStore:
     def get(self, key: str, name: str = "") -> Record | None:
         """Return a record whatever its outcome, or None."""
         packed = self._store.get(_shorten_key(key.encode(errors="surrogateescape"))) if key else None
+        if packed is None and key.endswith("/"):  # `file` storage drops the slash, which is still associated data
+            packed = self._store.get(_shorten_key(key[:-1].encode(errors="surrogateescape")))
         if packed is None:
             return None
         number, tail_bytes = _HEADER.unpack_from(packed)

@@ -162,6 +162,17 @@ async def test_enforcement_stays_without_its_method_and_applies_in_descendants(t
     assert list(list_reasons(node.report)) == omitted
 
 
+async def test_oidc_issuer_is_carried_from_file_storage_which_drops_the_trailing_slash(tmp_path):
+    storage = SourceStorage()
+    mount = put_identity(storage)
+    mount.put("oidc_tokens/config/", {"issuer": "https://a.example.com"})
+    key = f"{mount.prefix}oidc_tokens/config"
+    storage.records[key] = storage.records.pop(f"{key}/")
+    async with taken_over(storage, tmp_path) as node:
+        assert (await node.request("read", "identity/oidc/config")).data["issuer"] == "https://a.example.com"
+    assert list_reasons(node.report) == {}
+
+
 async def test_oidc_records_keep_their_restrictions(tmp_path):
     storage = SourceStorage()
     mount = put_identity(storage)
