@@ -3,30 +3,43 @@
 import pytest
 from support.takeover.estates import estate
 from support.takeover.logins import assert_carried, build_token_fields, log_in, renew, try_login, write_all
+from support.takeover.servers import retry
 
 pytestmark = pytest.mark.interop
 
 
 @estate
 def users(source):
-    source.post("sys/auth/people", type="userpass")
+    source.post("sys/auth/passwords", type="userpass")
     legacy = {"policies": "a", "ttl": 60, "max_ttl": 120, "bound_cidrs": "10.0.0.0/8"}
     bodies = {
         "users/ann": {"password": "secret", **build_token_fields(source)},
         "users/remote": {"password": "secret", **legacy},
     }
-    return write_all(source, "auth/people", bodies), log_in(source, "auth/people/login/ann", password="secret")
+    return write_all(source, "auth/passwords", bodies), log_in(source, "auth/passwords/login/ann", password="secret")
 
 
 def test_password_works_and_bound_cidrs_apply(server, users):
     reads, before = users
     assert_carried(server, reads)
-    after = log_in(server, "auth/people/login/ann", password="secret")
+    after = log_in(server, "auth/passwords/login/ann", password="secret")
     for name in ("policies", "metadata", "lease_duration", "num_uses", "entity_id"):
         assert after[name] == before[name]
     assert renew(server, before) == 200
-    assert try_login(server, "auth/people/login/ann", password="wrong") == 400
-    assert try_login(server, "auth/people/login/remote", password="secret") == 403
+    assert try_login(server, "auth/passwords/login/ann", password="wrong") == 400
+    assert try_login(server, "auth/passwords/login/remote", password="secret") == 403
+
+
+@estate
+def moved_method(source):
+    source.post("sys/auth/unmoved", type="userpass")
+    source.post("auth/unmoved/users/ann", password="secret")
+    source.post("sys/remount", **{"from": "auth/unmoved", "to": "auth/moved"})
+    retry(lambda: source.get("auth/moved/users/ann"))
+
+
+def test_password_of_a_moved_auth_method_works(server, moved_method):
+    assert try_login(server, "auth/moved/login/ann", password="secret") == 200
 
 
 @estate

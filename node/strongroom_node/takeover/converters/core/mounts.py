@@ -160,7 +160,8 @@ def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
         raise Omitted("it runs an external plugin")
     if entry.type not in (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES):
         raise Omitted(f"the type {entry.type} is not supported")
-    if fields.boolean("tainted") or fields.text("mount_state"):
+    fields.ignore("mount_state")  # Vault leaves it at "unmounting" for good when it moves an auth method
+    if fields.boolean("tainted"):
         raise Omitted("it was being disabled or moved")
     with omit_on_error("its path or its options are not valid here"):
         path = normalize_mount_path(fields.text("path"), is_auth=entry.is_auth)

@@ -1,7 +1,7 @@
 """The conversion of policies, namespaces and mount settings keeps their restrictions."""
 
 import pytest
-from support.takeover.storage import SourceStorage, list_reasons, taken_over
+from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied
 
@@ -44,3 +44,10 @@ async def test_mount_keeps_its_lockout_and_an_external_plugin_or_a_half_deleted_
     async with taken_over(storage, tmp_path) as node:
         assert node.core.components.mounts.all()["auth/userpass/"].config.user_lockout == {"lockout_threshold": 2}
     assert list_reasons(node.report) == {"deleted/": "it was being deleted", "fork/": "it runs an external plugin"}
+
+
+def test_moved_auth_method_is_carried_unless_the_move_is_unfinished(tmp_path):
+    storage = SourceStorage()
+    storage.mount("auth/moved/", "userpass", mount_state="unmounting")
+    storage.mount("auth/moving/", "userpass", mount_state="unmounting", tainted=True)
+    assert list_reasons(plan(storage, tmp_path)) == {"auth/moving/": "it was being disabled or moved"}
