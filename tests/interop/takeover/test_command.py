@@ -15,6 +15,8 @@ pytestmark = pytest.mark.interop
 
 SECRET = "marked-secret-of-the-command-test"
 VERSIONS = {"vault_file": "1.19.0", "vault_raft": "2.0.1", "vault_postgresql": "2.0.1"}
+UNSUPPORTED_PATHS = {"command-scheduler/", "ssh/issuer/second", "ssh/roles/bound"}
+"""What the estates of all files create in order to see it omitted."""
 
 
 @estate(legacy=True)
@@ -57,6 +59,11 @@ def test_report_describes_the_source_and_accounts_for_every_record(successor, ol
 
 def test_plan_names_an_unsupported_mount(successor, old_secret, unsupported_mount):
     assert list(successor.list_omitted("command")) == ["command-scheduler/"]
+
+
+def test_plan_omits_nothing_that_is_supported(successor, old_secret):
+    omitted = successor.list_omitted("")
+    assert {path: reason for path, reason in omitted.items() if path not in UNSUPPORTED_PATHS} == {}
 
 
 def test_no_secret_is_in_the_output_or_the_new_files(successor, old_secret):

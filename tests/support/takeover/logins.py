@@ -15,6 +15,8 @@ TOKEN_FIELDS = {
 
 def build_token_fields(source):
     """Return a value for every token parameter that the source has."""
+    if source.name == "vault_file":  # 1.19 has no alias_metadata
+        return TOKEN_FIELDS
     if source.product == "vault":
         return TOKEN_FIELDS | {"alias_metadata": {"team": "a"}}
     return TOKEN_FIELDS | {"token_strictly_bind_ip": True, "token_bound_cidrs": []}  # they exclude each other
