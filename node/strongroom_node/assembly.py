@@ -7,7 +7,7 @@ from functools import partial
 from strongroom_cluster.port import NodeStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.gateway import GatewayHooks
-from strongroom_node.runtime.cluster.interface import ClusterBackend, StandaloneBackend
+from strongroom_node.runtime.cluster_backend import ClusterBackend, StandaloneBackend
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.system.engine import SharedSystemState

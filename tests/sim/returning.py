@@ -8,7 +8,7 @@ import msgpack
 from sim.world import Plan, World
 
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.replication.log_matching import Corrections
+from strongroom_cluster.raft.log_matching import Corrections
 
 NEVER = 1e9
 

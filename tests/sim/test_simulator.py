@@ -7,7 +7,7 @@ from sim.history import History, Operation, Violation
 from sim.returning import ReturningLeader
 from sim.world import NEVER, World, plan_for
 
-from strongroom_cluster.raft.replication.log_matching import Corrections
+from strongroom_cluster.raft.log_matching import Corrections
 
 pytestmark = pytest.mark.integration
 

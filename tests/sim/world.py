@@ -23,8 +23,8 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.journal import RaftJournal
-from strongroom_cluster.raft.replication.log_matching import Corrections
-from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
+from strongroom_cluster.raft.disk.quorum_recovery import QuorumRecovery
+from strongroom_cluster.raft.log_matching import Corrections
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.record import KIND_COMMAND, KIND_RESTORE
 from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS, STALL_SECONDS_MAX, is_tolerated_stall

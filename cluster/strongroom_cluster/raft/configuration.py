@@ -10,7 +10,7 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import DiskOutlook, assess_outlook
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.replication.progress import FollowerProgress
+from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 # A sentinel that no log contains, so that the next configuration is always adopted.

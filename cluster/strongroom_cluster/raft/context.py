@@ -7,11 +7,11 @@ from typing import Protocol
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.journal import RaftJournal
+from strongroom_cluster.raft.disk.quorum_recovery import QuorumRecovery
 from strongroom_cluster.raft.disk.space import DiskSpace
 from strongroom_cluster.raft.events import RaftEventLogger
-from strongroom_cluster.raft.replication.log_matching import ALL_CORRECTIONS, Corrections
-from strongroom_cluster.raft.replication.progress import SnapshotReader
-from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
+from strongroom_cluster.raft.log_matching import ALL_CORRECTIONS, Corrections
+from strongroom_cluster.raft.progress import SnapshotReader
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.sync_speed import SyncSpeed

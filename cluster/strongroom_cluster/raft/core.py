@@ -15,18 +15,18 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import JournalWrite
-from strongroom_cluster.raft.disk.monitor import DiskMonitor
 from strongroom_cluster.raft.disk.space import DiskConsumer, DiskStatus
+from strongroom_cluster.raft.disk_monitor import DiskMonitor
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.entries import EntryPipeline
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.fail_stop import FailStop
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
-from strongroom_cluster.raft.read_index.protocol import ReadIndexProtocol
-from strongroom_cluster.raft.read_index.queues import FollowerReads, ReadCallback
+from strongroom_cluster.raft.log_matching import DeferredAck
 from strongroom_cluster.raft.replication.follower import FollowerReplication
 from strongroom_cluster.raft.replication.leader import LeaderReplication
-from strongroom_cluster.raft.replication.log_matching import DeferredAck
+from strongroom_cluster.raft.replication.read_index import ReadIndexProtocol
+from strongroom_cluster.raft.replication.read_queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
 from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
 from strongroom_cluster.raft.stalls import StallTolerance

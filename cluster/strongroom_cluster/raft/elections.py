@@ -15,7 +15,7 @@ from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import RETRY_SECONDS
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
-from strongroom_cluster.raft.replication.log_matching import DeferredAck
+from strongroom_cluster.raft.log_matching import DeferredAck
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 _NEVER: Final = float("inf")

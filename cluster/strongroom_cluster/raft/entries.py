@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.monitor import DiskMonitor
 from strongroom_cluster.raft.disk.space import DiskConsumer
-from strongroom_cluster.raft.read_index.queues import FollowerReads
+from strongroom_cluster.raft.disk_monitor import DiskMonitor
 from strongroom_cluster.raft.replication.leader import LeaderReplication
+from strongroom_cluster.raft.replication.read_queues import FollowerReads
 from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_cluster.record import KIND_MEMBERS, KIND_RESTORE

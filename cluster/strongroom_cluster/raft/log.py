@@ -15,10 +15,10 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.space import RETRY_SECONDS
-from strongroom_cluster.raft.disk.writer import JournalWriter
+from strongroom_cluster.raft.journal_writer import JournalWriter
 from strongroom_cluster.raft.messages import Message
 from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
-from strongroom_cluster.raft.read_index.batcher import ReadIndexBatcher
+from strongroom_cluster.raft.read_batcher import ReadIndexBatcher
 from strongroom_cluster.traces import FIRST_TAGGING_FORMAT
 
 _log = structlog.get_logger("strongroom.raft")

@@ -7,7 +7,7 @@ from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.membership import MEMBERS_KEY, decode_members
 from strongroom_cluster.raft.context import SnapshotWriter, StagedStates
-from strongroom_cluster.raft.replication.progress import SnapshotReader
+from strongroom_cluster.raft.progress import SnapshotReader
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE
 
 

@@ -30,6 +30,13 @@ from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
 from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
+from strongroom_cluster.raft.disk.quorum_recovery import (
+    QuorumRecovery,
+    QuorumRecoveryRejected,
+    begin_quorum_recovery,
+    end_quorum_recovery,
+    load_quorum_recovery,
+)
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_shortage
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
@@ -38,13 +45,6 @@ from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
     finish_installation,
-)
-from strongroom_cluster.raft.restore.quorum_recovery import (
-    QuorumRecovery,
-    QuorumRecoveryRejected,
-    begin_quorum_recovery,
-    end_quorum_recovery,
-    load_quorum_recovery,
 )
 from strongroom_cluster.raft.state_machine import RaftStateMachine
 from strongroom_cluster.raft.stats import RaftStats

@@ -6,16 +6,16 @@ from dataclasses import dataclass
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.links import DescendantAccess, NamespaceLinks
+from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.core.mounts.router import Router
+from strongroom_node.core.mounts.system_view import EngineServices
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.core.system_view import EngineServices
 from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
 from strongroom_node.core.usage import NamespaceUsage

@@ -18,7 +18,7 @@ from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
 from strongroom_node.runtime import usage_service
-from strongroom_node.runtime.cluster.interface import PeerHandlers
+from strongroom_node.runtime.cluster_backend import PeerHandlers
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse

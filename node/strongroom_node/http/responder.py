@@ -20,8 +20,8 @@ from strongroom_node.http.response import encode_response
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import start_stream
 from strongroom_node.http.ui import load_assets, serve_ui
-from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.upload import IncomingUpload
 from strongroom_node.namespaces.boundary import CHROOT_HEADER
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
 from strongroom_node.sdk.request import Request

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.http.response import serialize_head
-from strongroom_node.http.server.transfer_rate import TransferRate
 from strongroom_node.http.wire import states
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.transfer_rate import TransferRate
 from strongroom_node.sdk.response import ChunkedBody, EncodedResponse, Stream
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.manager import require_removable
+from strongroom_node.core.mount_manager import require_removable
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline

@@ -7,7 +7,7 @@ from typing import Final
 
 from strongroom_node.core.components import build_components
 from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.mounts.manager import MountManager
+from strongroom_node.core.mount_manager import MountManager
 from strongroom_node.core.mounts.periodic import PeriodicRunner
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.services import NodeServices

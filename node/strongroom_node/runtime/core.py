@@ -28,7 +28,7 @@ from strongroom_node.ha.gateway import KIND, Gateway, GatewayHooks
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
-from strongroom_node.runtime.cluster.interface import ClusterBackend, Loop, StandaloneBackend
+from strongroom_node.runtime.cluster_backend import ClusterBackend, Loop, StandaloneBackend
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.request_path import build_request_path
 from strongroom_node.runtime.usage_service import UsageService

@@ -21,7 +21,7 @@ from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.core.components import Components
-    from strongroom_node.core.connections import ConfiguredSystem
+    from strongroom_node.core.mounts.connections import ConfiguredSystem
     from strongroom_node.runtime.core import Core
 
 FIRST_SCAN_DELAY_SECONDS: Final = 2.0

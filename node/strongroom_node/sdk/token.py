@@ -5,7 +5,7 @@ import hashlib
 
 import msgspec
 
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 
 
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

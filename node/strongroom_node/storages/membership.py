@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import JoinRejected, validate_address, validate_node_id
+from strongroom_cluster.raft.disk.quorum_recovery import find_peers_file
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE
-from strongroom_cluster.raft.restore.quorum_recovery import find_peers_file
 from strongroom_cluster.raft.store import RaftSettings
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_node.config.addresses import API_PORT, split_address

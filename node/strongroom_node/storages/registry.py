@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
     from strongroom_node.ha.gateway import GatewayHooks
-    from strongroom_node.runtime.cluster.interface import ClusterBackend
+    from strongroom_node.runtime.cluster_backend import ClusterBackend
     from strongroom_node.runtime.core import Core
 
 BUILTIN: Final = {

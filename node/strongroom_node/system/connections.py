@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.core.connections import ConfiguredSystem
+from strongroom_node.core.mounts.connections import ConfiguredSystem
 from strongroom_node.lease_index.index import build_system_key
 from strongroom_node.sdk.fields import AnyValue
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces

@@ -16,9 +16,9 @@ from strongroom_node.ha.snapshots.verdict import VerificationFailed
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
-from strongroom_node.takeover.formats.keyring import KEYRING_KEY, open_keyring
-from strongroom_node.takeover.formats.seal_blob import BLOB_BYTES_MAX, SealBlob, decode_seal_blob
+from strongroom_node.takeover.keyring import KEYRING_KEY, open_keyring
 from strongroom_node.takeover.records import SourceStore
+from strongroom_node.takeover.seal_blob import BLOB_BYTES_MAX, SealBlob, decode_seal_blob
 from strongroom_node.verification.offline import ShareReader, collect_shares
 from strongroom_storage.seal.errors import SharePlanInvalid
 from strongroom_storage.seal.shares import KEY_BYTES, SharePlan

@@ -7,7 +7,7 @@ from struct import Struct
 from typing import Final
 
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
-from strongroom_node.takeover.formats.keyring import SourceKeyring
+from strongroom_node.takeover.keyring import SourceKeyring
 from strongroom_node.takeover.report import Report
 from strongroom_node.takeover.scratch import ScratchDirectory
 

@@ -13,8 +13,8 @@ from strongroom_node.config.seal import SealConfig
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
-from strongroom_node.takeover.formats.seal_blob import SealBlob
 from strongroom_node.takeover.keys import SourceSeal
+from strongroom_node.takeover.seal_blob import SealBlob
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError
 from strongroom_storage.seal.wrapped import WrappedKey
 

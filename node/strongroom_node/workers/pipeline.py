@@ -29,8 +29,8 @@ from strongroom_node.http.server.acceptor import DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.relay import relay_connection, serialize_request
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.upload import IncomingUpload
 from strongroom_node.namespaces.names import normalize_header
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets

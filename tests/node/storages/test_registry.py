@@ -11,7 +11,7 @@ from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.store import open_store
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.runtime.cluster.interface import StandaloneBackend
+from strongroom_node.runtime.cluster_backend import StandaloneBackend
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.storages import registry

@@ -11,7 +11,7 @@ from support.takeover.storage import SourceStorage, encode_protobuf, pack_snapsh
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields, ProtobufFields
 from strongroom_node.takeover.formats.compression import decompress
-from strongroom_node.takeover.formats.seal_blob import decode_seal_blob
+from strongroom_node.takeover.seal_blob import decode_seal_blob
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 
 SNAPPY = b"S\xff\x06\x00\x00sNaPpY"

@@ -8,7 +8,7 @@ import pytest
 
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_node.runtime.cluster.interface import StandaloneBackend
+from strongroom_node.runtime.cluster_backend import StandaloneBackend
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import DECLARED, Metrics
 

@@ -10,7 +10,7 @@ from strongroom_node.http.fields import check_body_limits, decode_checked_body
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.runtime.cluster.interface import StandaloneBackend
+from strongroom_node.runtime.cluster_backend import StandaloneBackend
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sites.state import SiteState

@@ -8,15 +8,15 @@ import msgspec
 from support.harness.clocks import FakeClock
 
 from strongroom_cluster.store import LocalStore, open_store
-from strongroom_node.core.connections import ExternalSystem, ExternalSystems
+from strongroom_node.core.mounts.connections import ExternalSystem, ExternalSystems
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.engine import EngineType, MountContext
 from strongroom_node.sdk.errors import NotFound, UnsupportedOperation, UnsupportedPath
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.intents import Write
+from strongroom_node.sdk.internal.named_paths import index_named_paths
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.mount import Mount, MountConfig
-from strongroom_node.sdk.names.named_paths import index_named_paths
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
 from strongroom_node.sdk.path import PathTable
 from strongroom_node.sdk.request import Operation, Request

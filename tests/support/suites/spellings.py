@@ -13,7 +13,7 @@ from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PolicyDenied
-from strongroom_node.sdk.names.named_paths import NamedPath
+from strongroom_node.sdk.internal.named_paths import NamedPath
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 

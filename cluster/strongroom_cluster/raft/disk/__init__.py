@@ -1,1 +1,1 @@
-"""A node's persistent Raft state (log, term, vote and watermarks), and the handling of full disks."""
+"""A node's persistent Raft state (log, term, vote and watermarks), its disk space, and recovery from quorum loss."""

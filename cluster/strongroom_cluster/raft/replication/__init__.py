@@ -1,1 +1,1 @@
-"""Log replication with AppendEntries, on the leader and on followers."""
+"""Log replication with AppendEntries, on the leader and on followers, and the ReadIndex protocol."""

@@ -7,8 +7,8 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.read_index.queues import FollowerReads
-from strongroom_cluster.raft.replication.log_matching import DeferredAck, match_entries
+from strongroom_cluster.raft.log_matching import DeferredAck, match_entries
+from strongroom_cluster.raft.replication.read_queues import FollowerReads
 from strongroom_cluster.raft.restore.coordinator import RestoreCoordinator
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 

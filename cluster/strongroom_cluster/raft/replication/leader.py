@@ -5,10 +5,10 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import LogDiverged
-from strongroom_cluster.raft.disk.monitor import DiskMonitor
 from strongroom_cluster.raft.disk.space import DiskStatus
-from strongroom_cluster.raft.read_index.queues import LeaderReads
-from strongroom_cluster.raft.replication.progress import BATCH_BYTES, BATCH_ENTRIES, FollowerProgress
+from strongroom_cluster.raft.disk_monitor import DiskMonitor
+from strongroom_cluster.raft.progress import BATCH_BYTES, BATCH_ENTRIES, FollowerProgress
+from strongroom_cluster.raft.replication.read_queues import LeaderReads
 from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
 from strongroom_cluster.raft.restore.coordinator import RestoreCoordinator
 from strongroom_cluster.raft.syncobj import SyncObjRaft

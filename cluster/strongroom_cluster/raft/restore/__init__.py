@@ -1,1 +1,1 @@
-"""Replacing a node's state: InstallSnapshot, snapshot restore, and recovery from quorum loss."""
+"""Replacing a node's state: InstallSnapshot and snapshot restore."""

@@ -10,7 +10,7 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext, SnapshotWriter
 from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.progress import SNAPSHOT_PART_BYTES, FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import is_disk_full_error

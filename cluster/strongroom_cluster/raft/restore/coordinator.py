@@ -21,7 +21,7 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext, StageWriter
-from strongroom_cluster.raft.replication.progress import FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.progress import FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_cluster.record import KIND_RESTORE
 

@@ -17,7 +17,7 @@ from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.crypto.keys import load_subject_key
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request

@@ -15,7 +15,7 @@ from joserfc.jwk import ECKey, RSAKey
 from strongroom_node.auth.kubernetes.engine import Config, Role
 from strongroom_node.sdk.crypto.certificates import read_public_key
 from strongroom_node.sdk.errors import PermissionDenied
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.globs import matches_any
 

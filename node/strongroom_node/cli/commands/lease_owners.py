@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.usage_reports import format_owner_name, format_time
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.formats.usage_reports import format_owner_name, format_time
 from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
 

@@ -6,13 +6,7 @@ from typing import Any, Final
 from strongroom_client.common.durations import SECOND
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import MANY, Command
-from strongroom_node.cli.context import Context
-from strongroom_node.cli.data_input import parse_data
-from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
-from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.formats.counts import format_count
-from strongroom_node.cli.formats.table import escape_controls, format_table
-from strongroom_node.cli.formats.usage_reports import (
+from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     fetch_report,
     format_owner_name,
@@ -21,6 +15,12 @@ from strongroom_node.cli.formats.usage_reports import (
     read_period,
     report_omitted,
 )
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.data_input import parse_data
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
+from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import read_file
 

@@ -7,12 +7,7 @@ from typing import Any, Final
 from strongroom_node.cli.audit_requests import read_audited_requests
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.policy_explain import DENIED, read_text
-from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
-from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.formats.counts import format_count
-from strongroom_node.cli.formats.table import escape_controls, format_table
-from strongroom_node.cli.formats.usage_reports import (
+from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     declare_since,
     fetch_report,
@@ -22,6 +17,11 @@ from strongroom_node.cli.formats.usage_reports import (
     read_period,
     report_omitted,
 )
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
+from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.lookup import find_similar_names
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine

@@ -3,12 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK
-from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.formats.counts import format_count
-from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.formats.usage_reports import (
+from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     declare_since,
     fetch_report,
@@ -17,6 +12,11 @@ from strongroom_node.cli.formats.usage_reports import (
     format_time,
     read_period,
 )
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK
+from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.formats.counts import format_count
+from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 
 

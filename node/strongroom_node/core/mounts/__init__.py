@@ -1,1 +1,1 @@
-"""Mounts: their table, their management, their types, and the router from paths to engines."""
+"""Mounts: their table, their types, their engines' view of the node, and the router from paths to engines."""

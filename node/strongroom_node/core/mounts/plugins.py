@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from importlib.metadata import EntryPoint
 
 from strongroom_node.auth import registry as auth_registry
-from strongroom_node.core.system_view import EngineServices, MountSystemView
+from strongroom_node.core.mounts.system_view import EngineServices, MountSystemView
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
 from strongroom_node.sdk.errors import BadRequest

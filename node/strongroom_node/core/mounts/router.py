@@ -10,8 +10,8 @@ from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
+from strongroom_node.sdk.internal.named_paths import NamedPath, index_named_paths
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names.named_paths import NamedPath, index_named_paths
 from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.path import Path, PathTable, Where
 from strongroom_node.sdk.request import Operation

@@ -20,7 +20,7 @@ from strongroom_node.engines.database.lexer import (
     split_statements,
 )
 from strongroom_node.sdk.fields import Field, FieldInvalid, Text
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 
 __all__ = [

@@ -13,8 +13,8 @@ from strongroom_node.engines.ldap.records import Role
 from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, MissingKey, TemplateError, Tree, parse
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal.memo import memoize
 from strongroom_node.sdk.ldap.ldif import ChangeRecord, LDIFInvalid, parse_ldif
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.names.username_functions import FUNCTION_NAMES, Given, bind_functions
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.parsing.encoding import encode_base64

@@ -32,7 +32,7 @@ from strongroom_node.engines.pki.x509.validity import (
     compute_validity,
     format_timestamp,
 )
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.parsing.globs import GlobIndex, matches_any
 

@@ -4,9 +4,9 @@ from typing import Final
 
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.settings import HEADERS_MAX
-from strongroom_node.http.upload import IncomingUpload, is_upload
 from strongroom_node.http.wire.body import BODY_TOO_LARGE, ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import HEAD_END, HeadParser, RequestHead, check_incomplete_head
+from strongroom_node.http.wire.upload import IncomingUpload, is_upload
 
 _CHUNKED_BYTES_PER_ITERATION: Final = 8 << 10
 """Chunked bytes parsed before yielding to other connections: at most about 1,400 chunks at 1 to 1.5 us each."""

@@ -1,1 +1,1 @@
-"""The core's view of its cluster: one interface, its implementations for Raft and databases, and joining."""
+"""The implementations of `ClusterBackend` for Raft and for databases."""

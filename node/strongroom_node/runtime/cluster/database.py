@@ -26,7 +26,7 @@ from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, fo
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
-from strongroom_node.runtime.cluster.interface import Loop
+from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 from strongroom_node.telemetry.metrics import MetricReading, Metrics

@@ -11,8 +11,8 @@ from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.gateway import GatewayHooks
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
-from strongroom_node.runtime.cluster.interface import Loop
-from strongroom_node.runtime.cluster.join import ClusterJoiner
+from strongroom_node.runtime.cluster_backend import Loop
+from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 

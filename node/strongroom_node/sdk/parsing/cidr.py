@@ -17,7 +17,7 @@ from typing import Final
 
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 
 CIDRS_MAX: Final = 256
 """Every block is checked on each login and request."""

@@ -6,8 +6,8 @@ import msgspec
 import structlog
 
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
-from strongroom_node.core.mounts.task_backup import delete_task_backup, restore_tasks
 from strongroom_node.core.mounts.trash import TrashedMount
+from strongroom_node.core.task_backup import delete_task_backup, restore_tasks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros

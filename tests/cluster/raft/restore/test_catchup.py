@@ -11,7 +11,7 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.space import DiskSpace, DiskStatus
 from strongroom_cluster.raft.events import RaftEventLogger
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, FollowerProgress
+from strongroom_cluster.raft.progress import SNAPSHOT_PART_BYTES, FollowerProgress
 from strongroom_cluster.raft.restore.catchup import DISK_FULL_RETRY_SECONDS, PROGRESS_INTERVAL_SECONDS, SnapshotCatchup
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_storage.errors import StoreFull

@@ -8,7 +8,7 @@ import pytest
 from strongroom_node.auth.userpass import ENGINE, login, passwords
 from strongroom_node.auth.userpass.passwords import COST, DUMMY_HASH
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
-from strongroom_node.sdk.names.named_paths import index_named_paths
+from strongroom_node.sdk.internal.named_paths import index_named_paths
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 

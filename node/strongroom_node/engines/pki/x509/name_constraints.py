@@ -24,7 +24,7 @@ from strongroom_node.engines.pki.x509.extensions import (
 from strongroom_node.engines.pki.x509.name_syntax import is_mailbox, parse_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 
 SUBTREES_MAX: Final = 1000
 """Items of all constraint fields of one request together."""

@@ -26,7 +26,7 @@ from strongroom_node.engines.pki.x509.extensions import (
 from strongroom_node.engines.pki.x509.policies import parse_oid, parse_policy
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, encode_rdn
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.memo import memoize
 
 _USAGES: Final = {name.lower(): name for name in KEY_USAGES}
 _EXTENDED_USAGES: Final = {

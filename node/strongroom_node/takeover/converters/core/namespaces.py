@@ -7,7 +7,7 @@ from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.takeover.context import Conversion, SourceNamespace
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
-from strongroom_node.takeover.formats.keyring import KEYRING_KEY
+from strongroom_node.takeover.keyring import KEYRING_KEY
 from strongroom_node.takeover.records import Outcome, SourceStore
 
 _TABLE = "core/namespaces/"

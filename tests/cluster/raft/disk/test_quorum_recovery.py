@@ -19,8 +19,8 @@ from strongroom_cluster.membership import (
     encode_members,
     require_single_change,
 )
-from strongroom_cluster.raft.restore import quorum_recovery
-from strongroom_cluster.raft.restore.quorum_recovery import (
+from strongroom_cluster.raft.disk import quorum_recovery
+from strongroom_cluster.raft.disk.quorum_recovery import (
     QuorumRecovery,
     QuorumRecoveryRejected,
     begin_quorum_recovery,

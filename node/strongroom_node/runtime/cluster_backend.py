@@ -8,7 +8,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.gateway import Gateway, GatewayHooks
 from strongroom_node.ha.snapshots.services import SnapshotServices
-from strongroom_node.runtime.cluster.join import ClusterJoiner
+from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
 
 Loop = Callable[[], Coroutine[Any, Any, None]]

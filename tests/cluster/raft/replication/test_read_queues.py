@@ -1,7 +1,7 @@
 """Queues of pending read index requests, and the leader's replication progress for each follower."""
 
-from strongroom_cluster.raft.read_index.queues import FollowerReads, LeaderReads
-from strongroom_cluster.raft.replication.progress import FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.progress import FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.replication.read_queues import FollowerReads, LeaderReads
 from strongroom_cluster.tls.rejections import RejectionLog
 
 

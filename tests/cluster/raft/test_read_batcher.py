@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from strongroom_cluster.raft.read_index.batcher import ReadIndexBatcher
+from strongroom_cluster.raft.read_batcher import ReadIndexBatcher
 from strongroom_cluster.raft.stats import RaftStats
 
 

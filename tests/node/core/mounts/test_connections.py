@@ -5,7 +5,7 @@ import pytest
 from support.harness.clocks import FakeClock
 from support.harness.mounted import a_mount
 
-from strongroom_node.core.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
+from strongroom_node.core.mounts.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.telemetry.metrics import Metrics
 

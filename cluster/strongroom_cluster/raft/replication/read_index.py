@@ -10,9 +10,9 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.read_index.queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.replication.follower import FollowerReplication
 from strongroom_cluster.raft.replication.leader import LeaderReplication
+from strongroom_cluster.raft.replication.read_queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 # The largest number of voters of which the leader and one follower are a majority.

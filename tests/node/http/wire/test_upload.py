@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from support.harness.edge import FakeCore, edge, message
 
-from strongroom_node.http.upload import is_upload
 from strongroom_node.http.wire import states
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.upload import is_upload
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.response import Response
 
@@ -185,7 +185,7 @@ async def test_upload_below_the_minimum_rate_times_out(monkeypatch):
         connection = await node.connection()
         first = connection.deadline
         assert 0 < first <= node.listener.loop.time() + node.listener.settings.timeouts.body
-        monkeypatch.setattr("strongroom_node.http.server.transfer_rate.GRACE_SECONDS", -1.0)
+        monkeypatch.setattr("strongroom_node.http.wire.transfer_rate.GRACE_SECONDS", -1.0)
         client.send(b"x")
         await node.until(lambda: reader.read == b"xx")
         assert 0 < connection.deadline < node.listener.loop.time()

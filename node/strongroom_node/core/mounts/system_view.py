@@ -6,8 +6,8 @@ from functools import partial
 from typing import Any, TypeVar
 
 from strongroom_node.core.acl_resolver import ACLResolver
-from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.hold import TakeoverHold
+from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.expiration.intents import IntentStore

@@ -2,7 +2,7 @@
 
 import contextvars
 
-from strongroom_node.sdk.internal import memo
+from strongroom_node.sdk import memo
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_storage.cache_budget import CacheBudget
 

@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 from sim.disk import SimDisk
 
 from strongroom_cluster.raft.disk.journal import RaftJournal
+from strongroom_cluster.raft.log_matching import match_entries
 from strongroom_cluster.raft.messages import AppendEntries
-from strongroom_cluster.raft.replication.log_matching import match_entries
 
 LOG = [1, 1, 2, 2, 2]  # terms of entries 1 to 5
 

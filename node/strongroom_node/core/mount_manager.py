@@ -8,8 +8,8 @@ import msgspec
 import structlog
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.task_backup import back_up_tasks
 from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
+from strongroom_node.core.task_backup import back_up_tasks
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
 from strongroom_node.sdk.mount import Mount
 

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.server.transfer_rate import TransferRate
 from strongroom_node.http.wire.body import ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.transfer_rate import TransferRate
 from strongroom_node.system.paths import PATHS
 
 UPLOAD_PATHS: Final = frozenset(f"/v1/sys/{path.pattern}" for path in PATHS if path.upload)

@@ -5,7 +5,7 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import RETRY_SECONDS, TRANSFER_RETRY_SECONDS, DiskConsumer, DiskStatus
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.replication.progress import FollowerProgress
+from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 

@@ -1,6 +1,6 @@
 """Deadlines that enforce a minimum transfer rate."""
 
-from strongroom_node.http.server.transfer_rate import BYTES_PER_SECOND_MIN, GRACE_SECONDS, TransferRate
+from strongroom_node.http.wire.transfer_rate import BYTES_PER_SECOND_MIN, GRACE_SECONDS, TransferRate
 
 
 def test_idle_deadline_moves_with_the_last_activity():

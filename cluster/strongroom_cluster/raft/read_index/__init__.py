@@ -1,1 +1,0 @@
-"""Linearizable reads with Raft's ReadIndex protocol."""
