@@ -1,7 +1,10 @@
 """On hold after a takeover, no path, task or revocation of this engine changes IAM."""
 
+import pytest
 from support.fakes.strict_aws import keys_of
 from support.harness.hold import activate, try_everything_on_hold
+
+pytestmark = pytest.mark.integration
 
 
 async def test_iam_is_unchanged_until_the_activation(node, aws, moto):

@@ -331,10 +331,10 @@ def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
 
     A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
     """
-    if not (tls.ca_certificates or tls.certificate):
+    if not (tls.authority or tls.certificate):
         return mode, tls
     if tls.skip_verify:
-        return "require", replace(tls, ca_certificates="")
+        return "require", replace(tls, authority="")
     return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 
 

@@ -77,13 +77,19 @@ class ServerInfo:
 class TLSFiles:
     """A connection's CA certificates, client certificate and key, in PEM."""
 
-    ca_certificates: str = ""
+    authority: str = ""
+    """The trusted CA certificates. Plugins use this name."""
     certificate: str = ""
     key: str = field(default="", repr=False)
     server_name: str = ""
     """The name expected in the server's certificate, if it differs from the host."""
     skip_verify: bool = False
     """Whether to skip verification of the server's certificate."""
+
+    @property
+    def takes_any(self) -> bool:
+        """Return `skip_verify`, under the name that plugins for earlier releases use."""
+        return self.skip_verify
 
 
 @dataclass(frozen=True, slots=True)

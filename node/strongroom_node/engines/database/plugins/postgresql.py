@@ -305,7 +305,7 @@ def _combine_removals(removals: Sequence[UserRemoval]) -> UserChange:
 
 def _build_ssl_argument(mode: str, files: TLSFiles) -> Any:
     """Return asyncpg's `ssl` argument for an `sslmode`."""
-    if mode in {"allow", "prefer"} and not (files.ca_certificates or files.certificate):
+    if mode in {"allow", "prefer"} and not (files.authority or files.certificate):
         return mode
     return build_client_context(mode, files) or False
 
