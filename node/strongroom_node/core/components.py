@@ -113,7 +113,9 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     index = LeaseIndex(scope, node.lease_pacer)
     tokens = links.create_token_store(index)
     acl_resolver = links.create_acl_resolver(policies, identity, tokens)
-    services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens)
+    wrapping_keys = node.barrier.view("core/")
+    wrapping = ResponseWrapper(scope, tokens, now, lambda: config.api_addr, wrapping_keys, links.find_wrapper)
+    services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens, wrapping)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
     secrets = LeasedSecrets(mounts, router, node.hold)
@@ -127,7 +129,6 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
             identity, mounts.get_by_accessor, lambda: plugins.list_names("auth"), tokens.lookup_access_grant
         )
     )
-    wrapping_keys = node.barrier.view("core/")
     return Components(
         namespace=namespace,
         scope=scope,
@@ -149,7 +150,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         leases=leases,
         expiration=expiration,
         connections=services.connections,
-        wrapping=ResponseWrapper(scope, tokens, now, lambda: config.api_addr, wrapping_keys, links.find_wrapper),
+        wrapping=wrapping,
         engine_pool=services.engine_pool,
         long_work_pool=services.long_work_pool,
         login_pool=services.login_pool,
@@ -169,6 +170,7 @@ def _build_engine_services(
     acl_resolver: ACLResolver,
     index: LeaseIndex,
     tokens: TokenStore,
+    wrapping: ResponseWrapper,
 ) -> EngineServices:
     """Construct the services that a namespace's engines may use."""
     tasks = TaskStore(index, node.now)
@@ -189,4 +191,6 @@ def _build_engine_services(
         acl_resolver=acl_resolver,
         namespace=tokens.namespace,
         hold=node.hold,
+        wrapping=wrapping,
+        plugin_host=node.plugin_host,
     )

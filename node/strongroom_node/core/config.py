@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.plugin_host.binary import HostSettings
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0
 """32 days: Vault's default for default_lease_ttl and max_lease_ttl."""
@@ -35,3 +36,4 @@ class CoreConfig:
     """The node's data directory; None if it stores no files."""
     tracks_usage: bool = True
     undo_window: float = 0.0
+    plugin_settings: HostSettings = field(default_factory=HostSettings)

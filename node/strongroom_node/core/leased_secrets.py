@@ -11,7 +11,7 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, Internal, RequestError, SystemUnreachable
-from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.request import LeaseTerms, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
@@ -123,4 +123,11 @@ class LeasedSecrets:
 
 
 def _build_request(operation: Operation, route: Route, lease: Lease) -> Request:
-    return Request(operation=operation, path=lease.path, mount=route.mount, secret_data=dict(lease.internal))
+    return Request(
+        operation=operation,
+        path=lease.path,
+        mount=route.mount,
+        relative=lease.path.removeprefix(lease.mount),
+        secret_data=dict(lease.internal),
+        lease=LeaseTerms(lease.id, lease.issue_time, lease.ttl, lease.max_ttl, lease.renewable),
+    )

@@ -86,10 +86,14 @@ class Pipeline:
             if declaration is not None and declaration.takes_wrapping_token:
                 await read_body(request)
                 components.wrapping.require_wrapping_token(request)
+            if declaration is not None and declaration.refine is not None and route is not None:
+                request.declaration = await declaration.refine(route.engine, request)
             self._authenticate(request)
             if request.unread is not None:
                 await read_body(request)
             self._resolve_create_or_update(request, route)
+            if declaration is not None and declaration.query_exists is not None:
+                await self._query_create_or_update(request, route)
             try:
                 await self._authorize(request, route)
             finally:
@@ -187,6 +191,11 @@ class Pipeline:
         if request.operation is _UPDATE and not declaration.exists(route.engine, request):
             request.operation = Operation.CREATE
 
+    async def _query_create_or_update(self, request: Request, route: Route | None) -> None:
+        query_exists = None if request.declaration is None else request.declaration.query_exists
+        if request.operation is _UPDATE and route and query_exists and not await query_exists(route.engine, request):
+            request.operation = Operation.CREATE
+
     # --- policy --------------------------------------------------------------------------------------
 
     async def _authorize(self, request: Request, route: Route | None) -> None:
@@ -229,9 +238,10 @@ class Pipeline:
 
     async def _call_engine(self, request: Request, route: Route | None) -> Response | None:
         route = self._recheck_route(request, route)
-        if request.operation is _HELP:
-            return path_help(route.type, route.table, request)
         declaration = request.declaration
+        if request.operation is _HELP:
+            on_help = None if declaration is None else declaration.on_help
+            return await on_help(route.engine, request) if on_help else path_help(route.type, route.table, request)
         if declaration is None:
             raise UnsupportedPath
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)

@@ -2,7 +2,7 @@
 
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from typing import Any
 
 from strongroom_node.audit.broker import AuditBroker
@@ -16,6 +16,7 @@ from strongroom_node.identity.carried_lockouts import CarriedLockouts
 from strongroom_node.identity.lockout import LockoutTables
 from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
 from strongroom_node.lease_index.time_slices import Pacer
+from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
@@ -42,11 +43,13 @@ class NodeServices:
         now: Callable[[], float] = time.time,
         monotonic: Callable[[], float] = time.monotonic,
         flush_usage: Callable[[], Awaitable[Coverage]] | None = None,
+        get_term: Callable[[], Hashable | None] = lambda: None,
     ) -> None:
         """Construct the services without reading or starting anything.
 
         `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
         confirmed as the active node. `flush_usage` stores the usage counters of all nodes, and is None in a worker.
+        `get_term` is described at `PluginHost`.
         """
         self.barrier, self.config, self.settings = barrier, config, settings
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
@@ -59,6 +62,12 @@ class NodeServices:
         self.login_pool = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count, reserves_threads=False)
         self.policy_pool = ThreadPool("policy", POLICY_THREADS)
         self.installed_plugins = find_installed_plugins()
+        self.plugin_host = PluginHost(
+            config.plugin_settings,
+            get_term=get_term,
+            describe_cluster=lambda: (settings.read("cluster").get("name", ""), settings.cluster_id()),
+            run_blocking=self.long_work_pool.run,
+        )
         self.path_tables: PathTables = {}
         self.closing_engines = BackgroundTasks()
         self.move_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()

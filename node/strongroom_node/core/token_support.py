@@ -71,6 +71,7 @@ class CoreTokenSupport:
             path=entry.path,
             mount=route.mount,
             auth=entry,
+            increment=request.get("increment", 0.0),
             secret_data=dict(entry.internal),
             remote_address=request.remote_address,
             client_certificate=request.client_certificate,

@@ -113,6 +113,11 @@ class Gateway:
         self.forwarded = 0
         self.unknown = 0
 
+    @property
+    def active_term(self) -> int:
+        """Return the term in which this node is active, or 0 if it is not active."""
+        return self._log.active_term
+
     async def handle(self, request: Request) -> Response | None:
         """Handle a client's request locally or by forwarding it to the active node.
 

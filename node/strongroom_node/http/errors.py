@@ -88,7 +88,7 @@ def get_outcome_headers(error: BaseException, *, has_effect: bool) -> dict[str, 
 
 def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
     """Return the status and messages for an expected error, or None for one whose details must only be logged."""
-    if isinstance(error, WireError):
+    if isinstance(error, WireError | sdk.CodedError):
         return error.status, error.messages
     if isinstance(error, sdk.RequestError):
         return _lookup_by_class(_REQUEST_STATUS, error, 500), error.messages

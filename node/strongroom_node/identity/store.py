@@ -127,7 +127,10 @@ class IdentityStore:
             "disabled": entity.disabled,
             "metadata": dict(entity.metadata or {}),
             "aliases": [{name: getattr(alias, name) for name in field_names} for alias in entity.aliases],
-            "groups": [{"id": group.id, "name": group.name} for group in self.list_groups(entity.id)],
+            "groups": [
+                {"id": group.id, "name": group.name, "metadata": dict(group.metadata or {})}
+                for group in self.list_groups(entity.id)
+            ],
         }
 
     async def ensure_entity(

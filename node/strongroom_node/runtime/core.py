@@ -122,7 +122,14 @@ class Core:
             self.now,
             monotonic,
             flush_usage=lambda: self.usage.flush_cluster(),  # noqa: PLW0108 -- `usage` is assigned later
+            get_term=self._get_plugin_term,
         )
+
+    def _get_plugin_term(self) -> tuple[int, int] | None:
+        """Return the active term and the era, or None unless this is the primary's active node."""
+        if not self.is_active or self.store.barrier.fence.prefixes is not None:
+            return None
+        return (0 if self.cluster.gateway is None else self.cluster.gateway.active_term), self.store.log.era
 
     def _create_replication(self) -> ReplicationService:
         context = SiteContext(
@@ -238,6 +245,7 @@ class Core:
         await self.cluster.leave()
         await self.replication.close()
         await self.namespaces.close()
+        await self.components.node.plugin_host.stop_processes()
 
     async def _stop_drill(self) -> None:
         if self.drills is not None:
@@ -293,6 +301,7 @@ class Core:
         self.replication.on_duties_stopped()
         self.namespaces.close_engines()
         self.components.connections.clear()
+        await self.components.node.plugin_host.stop_stale_processes()
 
     @contextmanager
     def _open_usage(self, namespace_id: str) -> Iterator[NamespaceUsage | None]:

@@ -127,6 +127,8 @@ class EngineType:
 
     It must change no external system and rotate no key. Without it, the mount's periodic work is paused.
     """
+    load_openapi: Callable[[Any], Awaitable[bytes]] | None = None
+    """Returns a mount's own OpenAPI document as JSON, which replaces the one generated from `paths`."""
 
     @property
     def has_external_secrets(self) -> bool:

@@ -160,6 +160,14 @@ class UpstreamFailed(RequestError):
     """A remote service that the engine depends on failed."""
 
 
+class CodedError(RequestError):
+    """An external plugin has chosen the status, between 400 and 599."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
 class Internal(RequestError):
     """An internal error whose message is safe to return to the caller."""
 

@@ -42,6 +42,7 @@ class Login(Renewal, frozen=True, kw_only=True):
     """Stored with the token, and passed back to the method at renewal as `Request.secret_data`."""
     equivalent_aliases: tuple[str, ...] = ()
     """Spellings that name the same caller. The first one that has an entity is used in place of `alias`."""
+    is_renewable: bool = True
 
     def __repr__(self) -> str:
         """Omit the metadata and the internal data."""

@@ -151,6 +151,12 @@ class Path:
 
     With True, a handler must call `system.require_no_hold` before it stores a step towards an external change. None
     means False in an engine that `has_external_systems`, and True in any other."""
+    refine: Callable[[Any, Request], Awaitable["Path"]] | None = None
+    """Selects the actual declaration before authentication, for paths that only a running engine knows."""
+    query_exists: Callable[[Any, Request], Awaitable[bool]] | None = None
+    """Replaces `exists` for a check that must be awaited."""
+    on_help: Callable[[Any, Request], Awaitable[Response]] | None = None
+    """Replaces the help that is generated from the declarations."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

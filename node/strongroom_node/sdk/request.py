@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -74,6 +74,16 @@ class DeferredBody(Protocol):
     async def pass_on(self) -> dict[str, Any]:
         """Return the fields that must accompany the raw body when it is forwarded. Raises RequestError."""
         ...
+
+
+class LeaseTerms(NamedTuple):
+    """The lease that is being renewed or revoked. Times are Unix seconds, and `ttl` is the one granted last."""
+
+    id: str = ""
+    issue_time: float = 0.0
+    ttl: float = 0.0
+    max_ttl: float = 0.0
+    renewable: bool = False
 
 
 class Call(msgspec.Struct):
@@ -154,6 +164,8 @@ class Request(Call):
     """Set by a revocation that stores what the caller supplied. A namespace's byte limit does not fully exempt it."""
     operation_token: "TokenEntry | None" = None
     """On a secondary site: the entry of `token`, if that is the DR operation token and is valid for the path."""
+    lease: LeaseTerms | None = None
+    """For RENEW and REVOKE of a secret."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

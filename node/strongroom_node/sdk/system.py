@@ -7,7 +7,7 @@ from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Secret
+from strongroom_node.sdk.response import Secret, WrapInfo
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.transaction import Transaction
 
@@ -81,6 +81,12 @@ class SystemView(Protocol):
         only for their own system. An intent that is not settled after `due_seconds` is revoked. Raises
         PermissionDenied or BadRequest if the caller cannot hold a lease.
         """
+
+    def is_mounted(self) -> bool:
+        """Return whether the mount still exists. It does while its leases are revoked because it is being disabled."""
+
+    async def wrap_data(self, data: dict[str, Any], ttl: float, *, is_jwt: bool = False) -> WrapInfo:
+        """Store data under a new wrapping token, like `sys/wrapping/wrap`. `ttl` is in seconds."""
 
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease with this ID exists or is being created."""

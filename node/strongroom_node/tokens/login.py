@@ -52,7 +52,7 @@ def draft_login_token(
         entry = msgspec.structs.replace(
             entry,
             type="service",
-            renewable=True,
+            renewable=login.is_renewable,
             num_uses=params.num_uses,
             explicit_max_ttl=params.explicit_max_ttl,
             max_ttl=params.max_ttl,

@@ -10,17 +10,19 @@ from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import PoolShare
+from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
 from strongroom_node.lease_index.lease import PendingCreation
+from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Secret
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response, Secret, WrapInfo
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_storage.transaction import Transaction
@@ -47,6 +49,8 @@ class EngineServices:
     acl_resolver: ACLResolver
     namespace: Namespace
     hold: TakeoverHold
+    wrapping: ResponseWrapper
+    plugin_host: PluginHost
 
 
 class MountSystemView:
@@ -121,6 +125,17 @@ class MountSystemView:
         return self._services.intents.intend(
             request, secret, mounts.get_mount_ttl_limits(mount), require_live, pending_creation, system, due_seconds
         )
+
+    def is_mounted(self) -> bool:
+        """Return whether the mount still exists."""
+        return self._services.mounts.get_by_accessor(self._mount.accessor) is not None
+
+    async def wrap_data(self, data: dict[str, Any], ttl: float, *, is_jwt: bool = False) -> WrapInfo:
+        """Store data under a new wrapping token."""
+        request = Request(Operation.CREATE, "sys/wrapping/wrap", wrap_ttl=ttl)
+        if is_jwt:  # the wrapper ignores the format for `sys/wrapping/wrap`
+            request.path, request.wrap_format = self._mount.path, "jwt"
+        return await self._services.wrapping.wrap(request, Response(data=data))
 
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease with this ID exists or is being created."""

@@ -6,6 +6,7 @@ from weakref import WeakValueDictionary
 
 from strongroom_node.core.components import Components
 from strongroom_node.system.openapi.document import encode_document
+from strongroom_node.system.openapi.external import load_documents
 from strongroom_storage.cache_budget import CacheBudget
 
 DOCUMENTS_BYTES_MAX: Final = 32 << 20
@@ -13,11 +14,11 @@ DOCUMENTS_BYTES_MAX: Final = 32 << 20
 
 
 class DocumentCache:
-    """Documents by namespace, options and visible mounts. Each is valid for one generation of the mount table."""
+    """Documents by namespace, options and visible mounts. Each is valid for one mount table and its plugins."""
 
     def __init__(self) -> None:
         self.budget = CacheBudget(DOCUMENTS_BYTES_MAX)
-        self._documents: dict[tuple[str, bool, tuple[str, ...]], tuple[int, bytes]] = {}
+        self._documents: dict[tuple[str, bool, tuple[str, ...]], tuple[tuple[int, int], bytes]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def load(self, components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
@@ -28,11 +29,12 @@ class DocumentCache:
         """
         key = components.namespace.id, generic_mount_paths, mount_paths
         tenant = components.namespace.tenant
+        external = await load_documents(components, mount_paths)
         async with self._locks.setdefault(tenant, asyncio.Lock()):
-            generation = components.mounts.generation
+            generation = components.mounts.generation, hash(tuple(external.items()))
             cached = self._documents.get(key)
             if cached is not None and cached[0] == generation:
                 return cached[1]
-            document = await encode_document(components, mount_paths, generic_mount_paths=generic_mount_paths)
+            document = await encode_document(components, mount_paths, external, generic_mount_paths=generic_mount_paths)
             self.budget.put(self._documents, key, (generation, document), len(document), tenant)
             return document

@@ -1,7 +1,7 @@
 """The OpenAPI 3 document, generated from the path declarations that also drive routing and validation."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -13,7 +13,7 @@ from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.system.openapi import direct
+from strongroom_node.system.openapi import direct, external
 from strongroom_node.system.operation_names import get_mount_parameter, get_operation_id
 
 _VERBS = {
@@ -55,7 +55,13 @@ async def list_visible_mounts(components: Components, request: Request) -> tuple
     )
 
 
-async def encode_document(components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
+async def encode_document(
+    components: Components,
+    mount_paths: tuple[str, ...],
+    own_documents: Mapping[str, bytes],
+    *,
+    generic_mount_paths: bool,
+) -> bytes:
     """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled in between."""
     builder, described_types, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
@@ -63,6 +69,9 @@ async def encode_document(components: Components, mount_paths: tuple[str, ...], 
         if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described_types):
             continue  # with generic paths, another mount of its type has the same ones
         described_types.add(get_mount_parameter(mount))
+        if mount_path in own_documents:
+            _add_own_document(builder, mount, own_documents[mount_path], generic=generic_mount_paths)
+            continue
         declarations = components.router.get_route(mount).table.paths
         for path in (*direct.PATHS, *declarations) if mount_path == "sys/" else declarations:
             _add_path(builder, mount, path, generic=generic_mount_paths)
@@ -122,6 +131,26 @@ class _DocumentBuilder:
             schema["required"] = list(required)
         self.bodies[name] = msgspec.Raw(msgspec.json.encode(schema))
         return name
+
+
+def _add_own_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *, generic: bool) -> None:
+    """Add the paths that a mount has described itself, below the mount and with unique operation IDs."""
+    items, schemas = external.parse_document(data)
+    variable = get_mount_parameter(mount)
+    prefix = f"{'auth/' if mount.is_auth else ''}{{{variable}}}/" if generic else mount.path
+    for relative, item in items.items():
+        url = f"/{prefix}{relative.lstrip('/')}"
+        if generic:
+            item["parameters"].append(_describe_mount_parameter(variable, mount))
+        for operation in external.list_operations(item):
+            preferred_id = operation["operationId"]
+            generated_id = re.sub(r"[^0-9A-Za-z]+", "-", mount.path + preferred_id)
+            operation["operationId"] = builder.reserve_operation_id(preferred_id, generated_id)
+            operation["x-strongroom-id"] = generated_id
+        builder.paths[url] = msgspec.Raw(msgspec.json.encode(item))
+    for name, schema in schemas.items():
+        if name != "Errors":
+            builder.bodies.setdefault(name, msgspec.Raw(msgspec.json.encode(schema)))
 
 
 def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:

@@ -1,0 +1,270 @@
+"""The engine of a mount whose backend runs in a plugin process."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from contextvars import copy_context
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+import structlog
+
+from strongroom_cluster.write_tracker import record_side_effect
+from strongroom_node.plugin_host.backend import messages, paths, requests, responses
+from strongroom_node.plugin_host.backend.callbacks import MountCallbacks
+from strongroom_node.plugin_host.backend_setup import build_node_callbacks, set_up_backend
+from strongroom_node.plugin_host.binary import PluginBinary
+from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed, PluginUnavailable, sanitize_text
+from strongroom_node.plugin_host.host import PluginHost
+from strongroom_node.plugin_host.instance import PluginInstance
+from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, UnsupportedOperation, format_multierror
+from strongroom_node.sdk.login import Renewal
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.protobuf_messages import Empty
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import LeaseTerms, Operation, Request
+from strongroom_node.sdk.response import Response, Secret, plain
+from strongroom_storage.errors import StorageError
+
+SETUP_RETRY_SECONDS: Final = 1.0
+"""The delay after a failed setup. Each attempt may start a process, and needs no token."""
+
+_USER_ERROR: Final = 1
+_UNSUPPORTED_PATH: Final = 6
+
+_log = structlog.get_logger("plugin")
+
+
+@dataclass(slots=True)
+class _Backend:
+    """A backend that is set up and initialized."""
+
+    instance: PluginInstance
+    callbacks: MountCallbacks
+    special_paths: messages.SpecialPaths
+    openapi: bytes | None = None
+
+    def select_declaration(self, relative: str) -> Path:
+        special = self.special_paths
+        return paths.select_declaration(
+            relative, sudo_paths=special.root, unauthenticated_paths=special.unauthenticated
+        )
+
+    async def send(self, message: messages.PluginRequest) -> messages.RequestReply:
+        arguments = messages.RequestArgs(message)
+        return await self.instance.call("/pb.Backend/HandleRequest", arguments, messages.RequestReply)
+
+
+class PluginEngine(Engine):
+    """Sets up its backend at the first use, and again after a crash, a reload or a change of leadership."""
+
+    def __init__(self, context: MountContext, host: PluginHost, find_binary: Callable[[Mount], PluginBinary]) -> None:
+        super().__init__(context)
+        self._name = self.mount.type
+        self._host = host
+        self._find_binary = find_binary
+        self._backend: _Backend | None = None
+        self._setup_lock = asyncio.Lock()
+        self._setup_failure = (0.0, "")
+        """When the next setup may start, in monotonic seconds, and why the last one failed."""
+        self._user_count = 0
+        self._is_closed = False
+
+    @property
+    def running_binary(self) -> PluginBinary | None:
+        """Return what this node runs for the mount, or None."""
+        backend = self._backend
+        return backend.instance.binary if backend is not None and backend.instance.is_alive else None
+
+    # --- lifecycle
+
+    async def close(self) -> None:
+        """Release the backend now, or after the last call in flight."""
+        self._is_closed = True
+        if not self._user_count:
+            await self._release_backend()
+
+    async def _release_backend(self) -> None:
+        backend, self._backend = self._backend, None
+        if backend is not None:
+            await backend.instance.close()
+
+    @asynccontextmanager
+    async def _use_backend(self) -> AsyncIterator[_Backend]:
+        self._user_count += 1
+        try:
+            backend = self._backend
+            yield backend if backend is not None and backend.instance.is_alive else await self._ensure_backend()
+        finally:
+            self._user_count -= 1
+            if self._is_closed and not self._user_count:
+                await self._release_backend()
+
+    async def _ensure_backend(self) -> _Backend:
+        # Even `Initialize` may change an external system, so a standby, a secondary and a cluster on hold run nothing.
+        await self.system.require_active()
+        async with self._setup_lock:
+            if self._backend is not None and self._backend.instance.is_alive:
+                return self._backend
+            await self._release_backend()
+            retry_at, reason = self._setup_failure
+            if time.monotonic() < retry_at:
+                raise PluginUnavailable(self._name, reason)
+            instance = await self._host.open(self._find_binary(self.mount), self.mount.accessor)
+            try:
+                self._backend = await self._set_up(instance)
+            except (PluginUnavailable, PluginFailed, PluginCallRejected) as error:
+                _log.error("plugin setup failed", plugin=self._name, path=self.mount.path, reason=error.reason)
+                self._setup_failure = time.monotonic() + SETUP_RETRY_SECONDS, error.reason
+                raise PluginUnavailable(self._name, error.reason) from None
+            finally:
+                if self._backend is None:
+                    await instance.close()
+            return self._backend
+
+    async def _set_up(self, instance: PluginInstance) -> _Backend:
+        mount, callbacks = self.mount, MountCallbacks(self, is_alive=lambda: instance.is_alive)
+        methods = {**build_node_callbacks(self._host.describe_cluster), **callbacks.declare()}
+        config = {
+            **(mount.options or {}),
+            "plugin_name": mount.type,
+            "plugin_type": instance.binary.kind,
+            "plugin_version": instance.binary.version,
+        }
+        if (await set_up_backend(instance, methods, config, mount.uuid) == "auth") != mount.is_auth:
+            expected = "an auth method" if mount.is_auth else "a secrets engine"
+            raise PluginUnavailable(self._name, f"it is not {expected}")
+        special = await instance.call("/pb.Backend/SpecialPaths", Empty(), messages.SpecialPathsReply)
+        error = (await instance.call("/pb.Backend/Initialize", Empty(), messages.InitializeReply)).error
+        if error is not None:  # the mount still serves, as in Vault, so that its configuration can be corrected
+            reason = sanitize_text(error.text)
+            _log.error("plugin initialization failed", plugin=self._name, path=mount.path, reason=reason)
+        return _Backend(instance, callbacks, special.paths or messages.SpecialPaths())
+
+    # --- client requests
+
+    async def select_declaration(self, request: Request) -> Path:
+        """Return the declaration that says whether the request needs a token, or sudo."""
+        async with self._use_backend() as backend:
+            return backend.select_declaration(request.relative)
+
+    async def check_existence(self, request: Request) -> bool:
+        """Return whether a write is an update, and not a create."""
+        arguments = messages.RequestArgs(requests.build_client_request(self.mount, request))
+        async with self._use_backend() as backend:
+            reply = await backend.instance.call("/pb.Backend/HandleExistenceCheck", arguments, messages.ExistenceReply)
+        if reply.error is None or reply.error.type == _UNSUPPORTED_PATH:
+            return reply.exists or not reply.has_check
+        reason = sanitize_text(reply.error.text)
+        if reply.error.type == _USER_ERROR:
+            raise BadRequest(format_multierror(reason))
+        _log.error("plugin existence check failed", plugin=self._name, path=self.mount.path, reason=reason)
+        raise PluginFailed(self._name, "its existence check failed; see the server's log")  # no policy was checked yet
+
+    async def handle_request(self, request: Request) -> Response | None:
+        """Pass a client's request to the plugin, once, and create the lease or the login that it returns."""
+        is_login = request.declaration is paths.UNAUTHENTICATED
+        async with self._use_backend() as backend:
+            if backend.select_declaration(request.relative) is not request.declaration:
+                raise Unavailable("the plugin was replaced after this request was authorized; retry it")
+            record_side_effect()
+            context = copy_context()
+            backend.callbacks.request_contexts.append(context)
+            try:
+                reply = await backend.send(requests.build_client_request(self.mount, request))
+            finally:
+                contexts = backend.callbacks.request_contexts
+                contexts[:] = [other for other in contexts if other is not context]
+            data = responses.decode_data(self._name, reply, is_login=is_login)
+            if (message := reply.response) is None:
+                return None
+            if request.operation is Operation.LIST:
+                responses.require_key_list(self._name, data)
+            response = responses.build_response(self._name, message, data)
+            if message.auth is not None:
+                if not (is_login and self.mount.is_auth):
+                    raise PluginFailed(self._name, "only a login path of an auth method may return a token")
+                response.login = responses.build_login(self._name, message.auth)
+            if message.secret is not None:
+                secret = responses.build_secret(self._name, message.secret, message.data)
+                response.warnings += await self._create_lease(request, secret)
+                response.secret = secret
+            return response
+
+    async def _create_lease(self, request: Request, secret: Secret) -> list[str]:
+        """Store the lease of a secret that already exists, and return the warnings. On failure, revoke the secret."""
+        try:
+            if request.declaration is paths.UNAUTHENTICATED:
+                raise PluginFailed(self._name, "an unauthenticated path may not return a lease")
+            return (await self.system.intend(request, secret).settle({})).warnings
+        except (RequestError, StorageError):
+            revocation = Request(Operation.REVOKE, request.path, relative=request.relative, secret_data=secret.internal)
+            revocation.lease = LeaseTerms(issue_time=self.system.now(), ttl=secret.ttl)
+            try:
+                await self.revoke_secret(revocation)
+            except (RequestError, StorageError) as error:
+                _log.error("secret has no lease and was not revoked", path=request.path, error=type(error).__name__)
+            raise
+
+    async def handle_help(self, request: Request) -> Response:
+        """Return the plugin's help. As in Vault, it has no envelope."""
+        async with self._use_backend() as backend:
+            reply = await backend.send(requests.build_client_request(self.mount, request))
+        return plain(responses.decode_data(self._name, reply) or {})
+
+    async def load_openapi(self) -> bytes:
+        """Return the OpenAPI document in the plugin's help, as JSON."""
+        async with self._use_backend() as backend:
+            if backend.openapi is None:
+                data = requests.encode_json({"requestResponsePrefix": self._name})
+                reply = await backend.send(requests.build_mount_request(self.mount, Operation.HELP, data=data))
+                backend.openapi = msgspec.json.encode((responses.decode_data(self._name, reply) or {}).get("openapi"))
+            return backend.openapi
+
+    # --- leases, tokens and periodic work
+
+    async def _send_confirmed(self, message: messages.PluginRequest) -> messages.RequestReply:
+        """Send a request that no pipeline has checked, after confirming that this node may change external systems."""
+        await self.system.require_active()
+        async with self._use_backend() as backend:
+            record_side_effect()
+            return await backend.send(message)
+
+    async def revoke_secret(self, request: Request) -> None:
+        """Revoke a lease's secret."""
+        responses.decode_data(self._name, await self._send_confirmed(requests.build_lease_request(self.mount, request)))
+
+    async def renew_secret(self, request: Request) -> Response:
+        """Renew a lease's secret."""
+        reply = await self._send_confirmed(requests.build_lease_request(self.mount, request))
+        data = responses.decode_data(self._name, reply)
+        if (message := reply.response) is None or message.secret is None:
+            raise BadRequest("lease is not renewable")
+        response = responses.build_response(self._name, message, data)
+        secret = responses.build_secret(self._name, message.secret, message.data)
+        return Response(data=data, secret=secret, warnings=response.warnings)
+
+    async def renew_login(self, request: Request) -> Response:
+        """Let the plugin approve the renewal of a token, and update its TTLs and groups."""
+        if request.auth is None:
+            raise BadRequest("lease is not renewable")
+        reply = await self._send_confirmed(requests.build_login_renewal(self.mount, request, request.auth))
+        responses.decode_data(self._name, reply)
+        if reply.response is None or (auth := reply.response.auth) is None:
+            raise BadRequest("the auth method did not renew the token")
+        groups = responses.list_group_names(auth)
+        has_groups = bool(groups) or "groups" in request.secret_data  # a takeover may not have carried them
+        token = responses.build_token_params(self._name, auth)
+        return Response(login=Renewal(token=token, groups=groups if has_groups else None))
+
+    async def run_periodic_work(self) -> None:
+        """Run the plugin's periodic function, and the rollback of its write-ahead log."""
+        reply = await self._send_confirmed(requests.build_mount_request(self.mount, Operation.ROLLBACK))
+        try:
+            with suppress(UnsupportedOperation):
+                responses.decode_data(self._name, reply)
+        except RequestError as error:
+            _log.error("plugin rollback failed", plugin=self._name, path=self.mount.path, reason=str(error))

@@ -1,0 +1,51 @@
+"""The declarations for all paths of a plugin, and the plugin's rules that select one of them. No I/O."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from strongroom_node.sdk.path import Handler, Path, Where
+
+SECRET_KIND: Final = "plugin"
+
+_HANDLE: Final[Handler] = lambda engine, request: engine.handle_request(request)  # noqa: E731 -- like the hooks below
+
+CATCH_ALL: Final = Path(
+    "{path*}",
+    read=_HANDLE,
+    head=_HANDLE,
+    update=_HANDLE,
+    patch=_HANDLE,
+    delete=_HANDLE,
+    list=_HANDLE,
+    arbitrary=True,
+    where=Where.ACTIVE,
+    side_effects=True,
+    works_on_hold=False,
+    refine=lambda engine, request: engine.select_declaration(request),
+    query_exists=lambda engine, request: engine.check_existence(request),
+    on_help=lambda engine, request: engine.handle_help(request),
+    help="Any path of the plugin.",
+)
+SUDO: Final = replace(CATCH_ALL, sudo=True)
+UNAUTHENTICATED: Final = replace(CATCH_ALL, unauthenticated=True)
+
+
+def select_declaration(relative: str, *, sudo_paths: Iterable[str], unauthenticated_paths: Iterable[str]) -> Path:
+    """Return the declaration of a path below the mount. A path in both lists needs sudo."""
+    if any(matches_special_path(pattern, relative) for pattern in sudo_paths):
+        return SUDO
+    if any(matches_special_path(pattern, relative) for pattern in unauthenticated_paths):
+        return UNAUTHENTICATED
+    return CATCH_ALL
+
+
+def matches_special_path(pattern: str, relative: str) -> bool:
+    """Return whether a path matches a pattern, in which `+` is any one segment and a final `*` is any rest."""
+    is_prefix = pattern.endswith("*")
+    expected, segments = pattern.removesuffix("*").split("/"), relative.split("/")
+    if len(segments) < len(expected) or (len(segments) > len(expected) and not is_prefix):
+        return False
+    if is_prefix and segments[len(expected) - 1].startswith(expected[-1]):
+        expected.pop()
+    return all(name in {"+", segment} for name, segment in zip(expected, segments, strict=False))

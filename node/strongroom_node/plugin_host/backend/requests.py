@@ -1,0 +1,122 @@
+"""Build the requests that a plugin receives. No I/O."""
+
+import hmac
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.plugin_host.backend import messages
+from strongroom_node.plugin_host.backend.messages import NANOSECONDS, PluginRequest
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
+from strongroom_node.sdk.request import LeaseTerms, Operation, Request
+from strongroom_node.sdk.token import TokenEntry
+
+RESPONSE_DATA_KEY: Final = "strongroom_response_data"
+"""The key in a lease's internal data for the JSON of the response that created it. As in Vault, renewals get that."""
+
+
+def encode_json(value: object) -> str:
+    """Encode a value as the JSON text of a message."""
+    return msgspec.json.encode(value).decode()
+
+
+def build_timestamp(seconds: float) -> Timestamp:
+    """Convert Unix seconds."""
+    return Timestamp(*divmod(int(seconds * NANOSECONDS), NANOSECONDS))
+
+
+def build_mount_request(mount: Mount, operation: Operation, relative: str = "", data: str = "{}") -> PluginRequest:
+    """Build a request that has no caller."""
+    return PluginRequest(
+        operation=operation.value,
+        path=relative,
+        data=data,
+        mount_point=mount.path,
+        mount_type=mount.type,
+        mount_accessor=mount.accessor,
+    )
+
+
+def build_client_request(mount: Mount, request: Request) -> PluginRequest:
+    """Build a client's request. The plugin gets a salted token, and only the headers that the mount passes through."""
+    data = request.data
+    if request.operation is Operation.LIST and "list" in data:
+        data = {name: value for name, value in data.items() if name != "list"}
+    message = build_mount_request(mount, request.operation, request.relative, encode_json(data))
+    message.id = request.id
+    message.connection = _describe_connection(request)
+    message.is_unauthenticated = request.declaration is not None and request.declaration.unauthenticated
+    for name in mount.config.passthrough_request_headers:
+        if value := request.header(name):
+            message.headers["-".join(map(str.capitalize, name.split("-")))] = messages.Strings([value])
+    if request.wrap_ttl:
+        message.wrap_info = messages.PluginWrapInfo(int(request.wrap_ttl * NANOSECONDS))
+    if (entry := request.auth) is not None:
+        # The plugin knows the mount's UUID, so a token that an operator chose is salted by the token store first.
+        message.client_token = hmac.digest(mount.uuid.encode(), (entry.key or request.token).encode(), "sha256").hex()
+        message.client_token_accessor = entry.accessor
+        message.display_name = entry.display_name
+        message.entity_id = entry.entity_id
+    return message
+
+
+def _describe_connection(request: Request) -> messages.ClientConnection:
+    connection = messages.ClientConnection(request.remote_address, remote_port=request.remote_port)
+    if request.client_certificate:
+        chain = [messages.PeerCertificate(der) for der in (request.client_certificate, *request.client_chain)]
+        connection.tls = messages.TLSState(
+            is_handshake_complete=True, peer_certificates=messages.CertificateChain(chain)
+        )
+    return connection
+
+
+def build_lease_request(mount: Mount, request: Request) -> PluginRequest:
+    """Build the renewal or the revocation of a secret."""
+    internal, terms = dict(request.secret_data), request.lease or LeaseTerms()
+    message = build_mount_request(mount, request.operation, request.relative, internal.pop(RESPONSE_DATA_KEY, "{}"))
+    options = messages.LeaseOptions(
+        ttl=int(terms.ttl * NANOSECONDS),
+        renewable=terms.renewable,
+        increment=int(request.increment * NANOSECONDS),
+        issue_time=build_timestamp(terms.issue_time),
+        max_ttl=int(terms.max_ttl * NANOSECONDS),
+    )
+    message.secret = messages.PluginSecret(options, encode_json(internal), terms.id)
+    return message
+
+
+def build_login_renewal(mount: Mount, request: Request, entry: TokenEntry) -> PluginRequest:
+    """Build the renewal of a token, from what `responses.build_login` has stored with it."""
+    stored: dict[str, Any] = request.secret_data
+    message = build_mount_request(mount, Operation.RENEW, entry.path.removeprefix(mount.path))
+    message.connection = _describe_connection(request)
+    options = messages.LeaseOptions(
+        ttl=int((entry.ttl or entry.creation_ttl) * NANOSECONDS),
+        renewable=entry.renewable,
+        increment=int(request.increment * NANOSECONDS),
+        issue_time=build_timestamp(entry.creation_time),
+        max_ttl=int(entry.max_ttl * NANOSECONDS),
+    )
+    message.auth = messages.PluginAuth(
+        lease=options,
+        internal_data=encode_json(stored.get("plugin")),
+        display_name=entry.display_name,
+        policies=list(entry.policies),
+        metadata=entry.meta,
+        accessor=entry.accessor,
+        period=int(entry.period * NANOSECONDS),
+        entity_id=entry.entity_id,
+        group_aliases=[_build_alias(mount, name, {}) for name in stored.get("groups", ())],
+        bound_cidrs=list(entry.bound_cidrs),
+        token_policies=list(entry.policies),
+        explicit_max_ttl=int(entry.explicit_max_ttl * NANOSECONDS),
+        no_default_policy=entry.no_default_policy,
+    )
+    if stored.get("alias"):
+        message.auth.alias = _build_alias(mount, stored["alias"], stored.get("alias_metadata", {}))
+    return message
+
+
+def _build_alias(mount: Mount, name: str, metadata: dict[str, str]) -> messages.PluginAlias:
+    return messages.PluginAlias(mount.type, mount.accessor, name, metadata)

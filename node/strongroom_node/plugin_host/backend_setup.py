@@ -1,0 +1,67 @@
+"""Set up a backend in a plugin process, and find out what kind of plugin a process is."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from strongroom_node.plugin_host.errors import PluginCallRejected, PluginUnavailable, sanitize_text
+from strongroom_node.plugin_host.instance import PluginInstance
+from strongroom_node.plugin_host.messages import (
+    BACKEND_KINDS,
+    Callbacks,
+    ClusterInfoReply,
+    NumberMessage,
+    PluginEnvReply,
+    SetupArgs,
+    TextMessage,
+)
+from strongroom_node.sdk.parsing.protobuf_messages import Empty
+from strongroom_node.version import VAULT_VERSION
+
+_ZERO_RESULTS: Final = (
+    "/pb.SystemView/CachingDisabled",
+    "/pb.SystemView/MlockEnabled",
+    "/pb.SystemView/ReplicationState",
+    "/pb.Events/SendEvent",
+    "/pb.Observations/RecordObservation",
+    "/pb.Storage/IsTransactional",  # only OpenBao's SDK calls it
+)
+"""The methods whose reply is false, zero or empty. Events and observations are discarded."""
+
+
+def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any], Awaitable[object]]]:
+    """Declare a callback that takes no arguments."""
+
+    async def handle(_: Empty) -> object:
+        return build_reply()
+
+    return Empty, handle
+
+
+def build_node_callbacks(describe_cluster: Callable[[], tuple[str, str]]) -> Callbacks:
+    """Return the callbacks that need no mount."""
+    return {
+        **dict.fromkeys(_ZERO_RESULTS, reply_with(Empty)),
+        "/pb.SystemView/PluginEnv": reply_with(lambda: PluginEnvReply(TextMessage(VAULT_VERSION))),
+        "/pb.SystemView/ClusterInfo": reply_with(lambda: ClusterInfoReply(*describe_cluster())),
+    }
+
+
+async def set_up_backend(instance: PluginInstance, callbacks: Callbacks, config: Mapping[str, str], uuid: str) -> str:
+    """Create the instance's backend, and return its kind: `secret`, `auth`, or "" if it declares none."""
+    arguments = SetupArgs(await instance.serve_callbacks(callbacks), dict(config), uuid)
+    if error := (await instance.call("/pb.Backend/Setup", arguments, TextMessage)).value:
+        raise PluginUnavailable(instance.binary.name, f"its setup failed: {sanitize_text(error)}")
+    return BACKEND_KINDS.get((await instance.call("/pb.Backend/Type", Empty(), NumberMessage)).value, "")
+
+
+async def identify_plugin(instance: PluginInstance, callbacks: Callbacks) -> tuple[str, str]:
+    """Return a plugin's kind and the version that it reports, if any. The plugin gets no storage."""
+    kind, version = instance.binary.kind, ""
+    if kind == "database":
+        await instance.call("/dbplugin.v5.Database/Type", Empty(), Empty)
+    else:
+        kind = await set_up_backend(instance, callbacks, {}, "") or kind
+    with suppress(PluginCallRejected):
+        version = (await instance.call("/logical.PluginVersion/Version", Empty(), TextMessage)).value
+    return kind, sanitize_text(version)

@@ -1,0 +1,85 @@
+"""Describe a plugin's executable, and verify it before it runs."""
+
+import errno
+import hashlib
+import os
+import stat
+from dataclasses import dataclass, field
+
+from strongroom_node.plugin_host.errors import PluginUnavailable
+
+
+@dataclass(frozen=True, slots=True)
+class HostSettings:
+    """The server's `plugin_directory`, `plugin_tmpdir`, `plugin_file_uid` and `plugin_file_permissions`."""
+
+    directory: str = ""
+    tmpdir: str = ""
+    file_uid: int = 0
+    file_permissions: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PluginBinary:
+    """What to execute for a plugin. Equal binaries share a process if the plugin multiplexes."""
+
+    name: str
+    kind: str
+    """`secret`, `auth` or `database`."""
+    command: str
+    """The name of a file directly in the plugin directory."""
+    sha256: str
+    args: tuple[str, ...] = field(default=(), repr=False)
+    env: tuple[str, ...] = field(default=(), repr=False)
+    """Environment variables as `KEY=value`."""
+    version: str = ""
+
+
+def open_verified(settings: HostSettings, binary: PluginBinary) -> int:
+    """Return a descriptor of the verified executable, which the caller closes. Blocks. Raises PluginUnavailable.
+
+    Executing the descriptor, and not the path, makes it useless to replace the file after the check.
+    """
+    if not settings.directory:
+        raise PluginUnavailable(binary.name, "plugin_directory is not configured on this node")
+    if "/" in binary.command or "\0" in binary.command:
+        raise PluginUnavailable(binary.name, "its command must name a file directly in plugin_directory")
+    try:
+        directory = os.open(settings.directory, os.O_PATH | os.O_DIRECTORY)
+        try:
+            _check_permissions(settings, binary, os.fstat(directory), "plugin_directory")
+            # Without O_NONBLOCK, opening a FIFO would block the thread.
+            descriptor = os.open(binary.command, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
+        finally:
+            os.close(directory)
+        try:
+            _check_file(settings, binary, descriptor)
+        except BaseException:
+            os.close(descriptor)
+            raise
+    except OSError as error:
+        reason = "it is a symbolic link" if error.errno == errno.ELOOP else error.strerror
+        raise PluginUnavailable(binary.name, f"cannot read its file in plugin_directory: {reason}") from None
+    return descriptor
+
+
+def _check_file(settings: HostSettings, binary: PluginBinary, descriptor: int) -> None:
+    status = os.fstat(descriptor)
+    if not stat.S_ISREG(status.st_mode):
+        raise PluginUnavailable(binary.name, "its command is not a regular file")
+    _check_permissions(settings, binary, status, "its file")
+    with open(descriptor, "rb", buffering=0, closefd=False) as file:
+        digest = hashlib.file_digest(file, "sha256").hexdigest()
+    if digest != binary.sha256.lower():
+        raise PluginUnavailable(binary.name, "checksums did not match: its file differs from the catalog's SHA-256")
+
+
+def _check_permissions(settings: HostSettings, binary: PluginBinary, status: os.stat_result, subject: str) -> None:
+    if not (settings.file_uid or settings.file_permissions):
+        return
+    if status.st_uid not in {os.geteuid(), settings.file_uid}:
+        raise PluginUnavailable(binary.name, f"{subject} belongs neither to the server's user nor to plugin_file_uid")
+    mode = stat.S_IMODE(status.st_mode)
+    if mode & (stat.S_IWGRP | stat.S_IWOTH) and mode != settings.file_permissions:
+        reason = f"{subject} is writable by other users, and its mode {mode:04o} is not plugin_file_permissions"
+        raise PluginUnavailable(binary.name, reason)

@@ -1,0 +1,189 @@
+"""The plugin processes of a node: sharing, restarts with backoff, and their end with the node's term."""
+
+import asyncio
+import os
+import time
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from weakref import WeakValueDictionary
+
+import structlog
+
+from strongroom_client.common.backoff import Backoff
+from strongroom_node.plugin_host.binary import HostSettings, PluginBinary, open_verified
+from strongroom_node.plugin_host.errors import PluginUnavailable
+from strongroom_node.plugin_host.instance import PluginInstance
+from strongroom_storage.errors import NotActive
+
+if TYPE_CHECKING:
+    from strongroom_node.plugin_host.process import PluginProcess
+
+RESTART_BACKOFF: Final = Backoff(1.0, 30.0)
+
+STABLE_SECONDS: Final = 60.0
+"""A process that crashes after this time, or for the first time, is restarted without a delay."""
+
+_log = structlog.get_logger("plugin")
+
+
+class PluginDescription(NamedTuple):
+    """A plugin's kind, and the version that it reports; "" if it reports none."""
+
+    kind: str
+    version: str
+
+
+class _Failure(NamedTuple):
+    delay_seconds: float
+    retry_at: float
+    reason: str
+
+
+@dataclass(slots=True)
+class _Usage:
+    """The users of a process. `term` is the one in which it started, and None if it is only inspected."""
+
+    term: Hashable | None
+    is_shared: bool = False
+    connected_at: float | None = None
+    instances: set[PluginInstance] = field(default_factory=set)
+
+
+class PluginHost:
+    """Starts plugins on demand. Constructing it starts and imports nothing.
+
+    `get_term` identifies the period in which this node has been the primary's active node, over the same state, without
+    interruption. It returns None on any other node. `describe_cluster` returns the cluster's name and ID.
+    """
+
+    def __init__(
+        self,
+        settings: HostSettings,
+        *,
+        get_term: Callable[[], Hashable | None],
+        describe_cluster: Callable[[], tuple[str, str]],
+        run_blocking: Callable[..., Awaitable[Any]],
+    ) -> None:
+        self.settings = settings
+        self.describe_cluster = describe_cluster
+        self._get_term = get_term
+        self._run_blocking = run_blocking
+        self._processes: dict[PluginProcess, _Usage] = {}
+        self._failures: dict[PluginBinary, _Failure] = {}
+        self._start_locks: WeakValueDictionary[PluginBinary, asyncio.Lock] = WeakValueDictionary()
+        self._stop_count = 0
+
+    async def open(self, binary: PluginBinary, owner: str) -> PluginInstance:
+        """Return a new instance, in a shared process if possible. Raises NotActive or PluginUnavailable."""
+        async with self._start_locks.setdefault(binary, asyncio.Lock()):
+            term = self._get_term()
+            if term is None:
+                raise NotActive("only the active node runs plugins")
+            for process, usage in self._processes.items():
+                if usage.is_shared and usage.term == term and process.binary == binary and process.is_running:
+                    return self._create_instance(process, owner)
+            failure = self._failures.get(binary)
+            if failure is not None and (remaining := failure.retry_at - time.monotonic()) > 0:
+                raise PluginUnavailable(binary.name, f"{failure.reason}; the next start is in {remaining:.1f} s")
+            try:
+                process = await self._start_process(binary, term)
+            except PluginUnavailable as error:
+                _log.error("plugin cannot start", plugin=binary.name, reason=error.reason)
+                if self._get_term() == term:
+                    self._record_failure(binary, error.reason)
+                raise
+            self._processes[process].is_shared = process.is_multiplexed
+            return self._create_instance(process, owner)
+
+    async def inspect(self, binary: PluginBinary) -> PluginDescription:
+        """Run a plugin briefly to learn its kind and version. An empty `kind` tries all. Raises RequestError."""
+        from strongroom_node.plugin_host import backend_setup  # noqa: PLC0415 -- not needed without plugins
+
+        if not binary.kind:
+            with suppress(PluginUnavailable):
+                return await self.inspect(replace(binary, kind="secret"))
+            binary = replace(binary, kind="database")
+        instance = self._create_instance(await self._start_process(binary, None), "")
+        try:
+            callbacks = backend_setup.build_node_callbacks(self.describe_cluster)
+            return PluginDescription(*await backend_setup.identify_plugin(instance, callbacks))
+        finally:
+            await instance.close()
+
+    async def reload(self, select: Callable[[PluginInstance], bool]) -> int:
+        """Close the selected instances and return their number. Their users get new processes, without a backoff."""
+        selected = []
+        for usage in self._processes.values():
+            if usage.term is not None and (instances := list(filter(select, usage.instances))):
+                usage.is_shared = False
+                selected += instances
+        self._failures.clear()
+        await asyncio.gather(*(instance.close() for instance in selected))
+        return len(selected)
+
+    async def stop_stale_processes(self) -> None:
+        """End the processes that started in an earlier term."""
+        term = self._get_term()
+        stale = [process for process, usage in self._processes.items() if usage.term not in {None, term}]
+        await asyncio.gather(*(process.stop() for process in stale))
+
+    async def stop_processes(self) -> None:
+        """End all processes, including those that are starting."""
+        self._stop_count += 1
+        await asyncio.gather(*(process.stop() for process in self._processes))
+        self._failures.clear()
+
+    async def _start_process(self, binary: PluginBinary, term: Hashable | None) -> "PluginProcess":
+        stop_count = self._stop_count
+        # The import takes 100 ms, and a checksum about as long.
+        module = await self._run_blocking(import_module, f"{__package__}.process")
+        with await self._run_blocking(lambda: os.fdopen(open_verified(self.settings, binary), "rb")) as executable:
+            if stop_count != self._stop_count or term not in {None, self._get_term()}:
+                raise PluginUnavailable(binary.name, "this node was sealed or lost leadership")
+            process: PluginProcess = module.PluginProcess(binary, self._remove_process)
+            process.spawn(executable.fileno(), self.settings.tmpdir)
+        usage = self._processes[process] = _Usage(term)
+        try:
+            await process.connect()
+        except BaseException:
+            await process.stop()
+            raise
+        usage.connected_at = time.monotonic()
+        _log.info("plugin started", plugin=binary.name, version=binary.version, multiplexed=process.is_multiplexed)
+        return process
+
+    def _create_instance(self, process: "PluginProcess", owner: str) -> PluginInstance:
+        usage = self._processes[process]
+        instance = PluginInstance(
+            process,
+            owner,
+            is_term_current=lambda: usage.term is None or usage.term == self._get_term(),
+            release=self._release_instance,
+        )
+        usage.instances.add(instance)
+        return instance
+
+    async def _release_instance(self, instance: PluginInstance) -> None:
+        if (usage := self._processes.get(instance.process)) is not None:
+            usage.instances.discard(instance)
+            if not usage.instances:
+                await instance.process.stop()
+
+    def _remove_process(self, process: "PluginProcess") -> None:
+        usage, now = self._processes.pop(process), time.monotonic()
+        if usage.term is None or usage.connected_at is None:
+            return
+        if not process.has_crashed:
+            self._failures.pop(process.binary, None)
+        elif process.binary in self._failures and now - usage.connected_at < STABLE_SECONDS:
+            self._record_failure(process.binary, "it has crashed repeatedly")
+        else:
+            self._failures[process.binary] = _Failure(0.0, now, "")
+
+    def _record_failure(self, binary: PluginBinary, reason: str) -> None:
+        previous = self._failures.get(binary)
+        delay = RESTART_BACKOFF.increase_delay(0.0 if previous is None else previous.delay_seconds)
+        self._failures[binary] = _Failure(delay, time.monotonic() + delay, reason)

@@ -1,0 +1,291 @@
+"""One running plugin: its start, its connection, its output and its end."""
+
+import asyncio
+import itertools
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Callable
+from contextlib import ExitStack, suppress
+from contextvars import Context
+from pathlib import Path
+from typing import Final, TypeVar
+
+import msgspec
+import structlog
+
+from strongroom_node.plugin_host import handshake
+from strongroom_node.plugin_host.binary import PluginBinary
+from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed, PluginUnavailable
+from strongroom_node.plugin_host.logs import PluginLog
+from strongroom_node.plugin_host.messages import Callbacks, ConnInfo, NumberMessage, StdioData, TextMessage
+from strongroom_node.plugin_host.rpc import CallbackServer, PluginChannel
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
+from strongroom_node.sdk.errors import Internal
+from strongroom_node.sdk.parsing.protobuf_messages import Empty
+
+T = TypeVar("T")
+
+START_TIMEOUT_SECONDS: Final = 30.0
+HEALTH_TIMEOUT_SECONDS: Final = 5.0
+EXIT_TIMEOUT_SECONDS: Final = 1.0
+"""The time for a voluntary exit, and then for the supervisor's cleanup. Sealing waits for both."""
+
+CALLS_MAX: Final = 512
+"""The calls in flight to one process. It bounds the memory that a hanging plugin can hold."""
+
+_HANDSHAKE_BYTES_MAX: Final = 8 << 10
+_CHUNK_BYTES: Final = 64 << 10
+_SUPERVISOR: Final = str(Path(__file__).with_name("supervisor.py"))
+
+_log = structlog.get_logger("plugin")
+
+
+class PluginProcess:
+    """A plugin below its supervisor. `on_exit` is called once both have ended, and all resources are released."""
+
+    def __init__(self, binary: PluginBinary, on_exit: Callable[["PluginProcess"], None]) -> None:
+        self.binary = binary
+        self.is_multiplexed = False
+        self.is_running = False
+        self.has_crashed = False
+        self._on_exit = on_exit
+        self._is_stopping = False
+        self._exit_reason = "it was stopped"
+        self._credentials = handshake.generate_credentials()
+        self._output = PluginLog(binary.name)
+        self._tasks = BackgroundTasks()
+        self._resources = ExitStack()
+        self._channel: PluginChannel | None = None
+        self._servers: dict[int, CallbackServer] = {}
+        self._service_ids = itertools.count(1)
+        self._announcements: asyncio.Queue[ConnInfo] = asyncio.Queue()  # at most one for each instance
+        self._call_count = 0
+
+    # --- start
+
+    def spawn(self, executable: int, tmpdir: str) -> None:
+        """Start the supervisor, which executes the descriptor. Raises PluginUnavailable."""
+        try:
+            with ExitStack() as resources, ExitStack() as child_ends:
+                self._directory = os.path.realpath(tempfile.mkdtemp(prefix="plugin-", dir=tmpdir or None))
+                resources.callback(shutil.rmtree, self._directory, ignore_errors=True)
+                sockets, child_sockets = [], []
+                for _ in range(3):
+                    node_end, child_end = socket.socketpair()
+                    node_end.setblocking(False)
+                    sockets.append(resources.enter_context(node_end))
+                    child_sockets.append(child_ends.enter_context(child_end))
+                self._lifeline, self._stdout, self._stderr = sockets
+                self._supervisor = subprocess.Popen(  # noqa: S603 -- this interpreter, a number and our own paths
+                    [sys.executable, "-I", "-S", _SUPERVISOR, str(executable), self._directory],
+                    stdin=child_sockets[0],
+                    stdout=child_sockets[1],
+                    stderr=child_sockets[2],
+                    pass_fds=(executable,),
+                    env={name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ},
+                    start_new_session=True,
+                )
+                self._resources = resources.pop_all()
+        except OSError as error:
+            reason = f"cannot create its process or its directory in plugin_tmpdir: {error.strerror}"
+            raise PluginUnavailable(self.binary.name, reason) from None
+        self._tasks.begin("stderr", self._relay_output("stderr", self._stderr))
+        self._exit = asyncio.create_task(self._release_after_exit(), name="plugin exit", context=Context())
+
+    async def connect(self) -> None:
+        """Complete the handshake. Raises PluginUnavailable, after which the caller stops the process."""
+        name, certificate = self.binary.name, self._credentials.certificate
+        environment = handshake.build_environment(self.binary, os.environ, self._directory, certificate)
+        # The environment may hold secrets, so it does not go into the supervisor's command line.
+        command = msgspec.json.encode([[self.binary.command, *self.binary.args], environment]) + b"\n"
+        self._first_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self._tasks.begin("stdout", self._read_stdout(command))
+        try:
+            async with asyncio.timeout(START_TIMEOUT_SECONDS):
+                await asyncio.wait([self._first_line, self._exit], return_when=asyncio.FIRST_COMPLETED)
+                if self._exit.done():
+                    raise PluginUnavailable(name, f"{self._exit_reason} before its handshake; see the server's log")
+                await self._open_channel(handshake.parse_handshake(self._first_line.result(), self.binary, environment))
+        except TimeoutError:
+            raise PluginUnavailable(name, f"it did not start within {START_TIMEOUT_SECONDS:g} s") from None
+        except handshake.HandshakeInvalid as error:
+            raise PluginUnavailable(name, str(error)) from None
+        except PluginFailed as error:
+            raise PluginUnavailable(name, error.reason) from None
+
+    async def _open_channel(self, announced: handshake.Handshake) -> None:
+        tls = handshake.create_tls_context(self._credentials, announced.certificate, is_server=False)
+        self._server_tls = handshake.create_tls_context(self._credentials, announced.certificate, is_server=True)
+        channel = self._channel = PluginChannel(self.binary.name, announced.address, tls)
+        with suppress(PluginCallRejected):  # an older SDK lacks the method
+            method = "/pluginutil.multiplexing.PluginMultiplexing/MultiplexingSupport"
+            self.is_multiplexed = bool((await channel.call(method, Empty(), NumberMessage)).value)
+        if self._is_stopping or self._exit.done():
+            raise PluginUnavailable(self.binary.name, self._exit_reason)
+        self.is_running = True
+        self._tasks.begin("broker", self._run_broker(channel))
+        self._tasks.begin("stdio", self._relay_stdio(channel))
+
+    # --- output
+
+    async def _read_stdout(self, command: bytes) -> None:
+        loop, output = asyncio.get_running_loop(), b""
+        with suppress(OSError):
+            await loop.sock_sendall(self._lifeline, command)
+            while b"\n" not in output and len(output) < _HANDSHAKE_BYTES_MAX:
+                if not (chunk := await loop.sock_recv(self._stdout, _HANDSHAKE_BYTES_MAX)):
+                    return
+                output += chunk
+            self._first_line.set_result(output.partition(b"\n")[0])
+            await self._relay_output("stdout", self._stdout)
+
+    async def _relay_output(self, stream: str, source: socket.socket) -> None:
+        with suppress(OSError):
+            while chunk := await asyncio.get_running_loop().sock_recv(source, _CHUNK_BYTES):
+                await self._output.relay(stream, chunk)
+
+    async def _relay_stdio(self, channel: PluginChannel) -> None:
+        """Relay what the plugin prints after its handshake. It would block if nothing read that."""
+        with suppress(Internal):
+            await channel.receive_stream(
+                "/plugin.GRPCStdio/StreamStdio",
+                StdioData,
+                lambda chunk: self._output.relay(f"stream {chunk.channel == 1}", chunk.data),
+            )
+
+    # --- calls
+
+    async def call(self, method: str, message: object, reply_type: type[T], multiplex_id: str, seconds: float) -> T:
+        """Call a method with a timeout. Raises PluginUnavailable, PluginFailed or PluginCallRejected."""
+        name = self.binary.name
+        if self._channel is None or not self.is_running:
+            raise PluginUnavailable(name, f"{self._exit_reason}; retry the request")
+        if self._call_count >= CALLS_MAX:
+            raise PluginUnavailable(name, f"{CALLS_MAX} calls to it are already in flight")
+        self._call_count += 1
+        try:
+            async with asyncio.timeout(seconds):
+                return await self._channel.call(method, message, reply_type, multiplex_id)
+        except TimeoutError:
+            self._start_health_check(self._channel)
+            raise PluginFailed(name, f"it did not respond within {seconds:g} s") from None
+        except PluginFailed:
+            if (health_check := self._start_health_check(self._channel)) is not None:
+                await health_check.wait()  # so that the next request finds a dead process replaced
+            raise
+        finally:
+            self._call_count -= 1
+
+    def _start_health_check(self, channel: PluginChannel) -> asyncio.Event | None:
+        if not self.is_running:
+            return None
+        if "health" not in self._tasks:
+            self._health_checked = asyncio.Event()
+            self._tasks.begin("health", self._kill_unless_healthy(channel, self._health_checked))
+        return self._health_checked
+
+    async def _kill_unless_healthy(self, channel: PluginChannel, checked: asyncio.Event) -> None:
+        """Kill a process that hangs as a whole. One slow handler must not fail the requests of other mounts."""
+        try:
+            async with asyncio.timeout(HEALTH_TIMEOUT_SECONDS):
+                await channel.call("/grpc.health.v1.Health/Check", TextMessage("plugin"), Empty)
+        except (TimeoutError, Internal):
+            self._kill()
+        finally:
+            checked.set()
+
+    async def serve_callbacks(self, callbacks: Callbacks) -> int:
+        """Serve callbacks on a new socket, and return its ID at the plugin's broker. Raises PluginUnavailable."""
+        service_id = next(self._service_ids)
+        address, server = f"{self._directory}/{service_id}.sock", CallbackServer(callbacks)
+        try:
+            # An empty context, because every callback would inherit that of the current request.
+            await asyncio.create_task(server.start(address, self._server_tls), context=Context())
+        except OSError as error:
+            raise PluginUnavailable(self.binary.name, f"cannot listen for its calls: {error.strerror}") from None
+        if not self.is_running:
+            server.close()
+            raise PluginUnavailable(self.binary.name, self._exit_reason)
+        self._servers[service_id] = server
+        self._announcements.put_nowait(ConnInfo(service_id, "unix", address))
+        return service_id
+
+    def close_callbacks(self, service_id: int) -> None:
+        """Stop serving the callbacks with this ID, if they are served."""
+        if (server := self._servers.pop(service_id, None)) is not None:
+            server.close()
+            Path(f"{self._directory}/{service_id}.sock").unlink(missing_ok=True)
+
+    async def _run_broker(self, channel: PluginChannel) -> None:
+        async def iter_announcements() -> AsyncIterator[ConnInfo]:
+            while True:
+                yield await self._announcements.get()
+
+        with suppress(Internal):
+            await channel.send_stream("/plugin.GRPCBroker/StartStream", iter_announcements())
+        self._kill()  # the plugin accepts only one such stream, so no further mount could be set up
+
+    # --- end
+
+    async def stop(self) -> None:
+        """Ask the plugin to exit, kill it if it does not, and wait for its end. Idempotent."""
+        was_running, self.is_running = self.is_running, False
+        self._is_stopping |= was_running or self._channel is None  # a process that has failed still counts as crashed
+        try:
+            if was_running and self._channel is not None:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(EXIT_TIMEOUT_SECONDS):
+                        with suppress(Internal):  # it closes the connection instead of responding
+                            await self._channel.call("/plugin.GRPCController/Shutdown", Empty(), Empty)
+                        await asyncio.wait([self._exit])
+        finally:
+            self._kill()
+        await asyncio.wait([self._exit], timeout=EXIT_TIMEOUT_SECONDS)
+        self._kill_group()
+        await asyncio.wait([self._exit])
+
+    def _kill(self) -> None:
+        """Have the supervisor kill the plugin."""
+        self.is_running = False
+        with suppress(OSError):
+            self._lifeline.shutdown(socket.SHUT_WR)
+
+    def _kill_group(self) -> None:
+        if self._supervisor.returncode is None:  # until it is reaped, its ID cannot name another group
+            with suppress(ProcessLookupError):
+                os.killpg(self._supervisor.pid, signal.SIGKILL)
+
+    async def _release_after_exit(self) -> None:
+        loop, exit_code = asyncio.get_running_loop(), b""
+        try:
+            with suppress(OSError):
+                exit_code = await loop.sock_recv(self._lifeline, 16)
+            self.is_running = False
+            if not self._is_stopping:
+                self.has_crashed = True
+                self._exit_reason = _describe_exit(exit_code)
+                _log.error("plugin exited", plugin=self.binary.name, reason=self._exit_reason)
+            self._kill_group()
+            while self._supervisor.poll() is None:  # noqa: ASYNC110 -- takes a millisecond after SIGKILL
+                await asyncio.sleep(0.002)
+            await self._tasks.stop()
+            with suppress(OSError):  # the reason for a crash is in its last lines
+                await self._output.relay("stderr", self._stderr.recv(_CHUNK_BYTES) + b"\n")
+        finally:
+            self._kill_group()
+            for service_id in list(self._servers):
+                self.close_callbacks(service_id)
+            if self._channel is not None:
+                self._channel.close()
+            self._resources.close()
+            self._on_exit(self)
+
+
+def _describe_exit(exit_code: bytes) -> str:
+    code = int(exit_code or -signal.SIGKILL)
+    return f"it was killed by signal {-code}" if code < 0 else f"it exited with status {code}"

@@ -1,0 +1,64 @@
+"""The parent process of one plugin, which ends the plugin's process group when the node exits or asks for it.
+
+The node runs this file as a script, with the plugin's verified descriptor and its temporary directory as arguments.
+Standard input is a socket to the node: it delivers the command line and the environment, takes the plugin's exit code,
+and closes when the plugin must end. A parent-death signal alone would miss the plugin's children, and the kernel clears
+it for a file with capabilities, which Vault's manual recommends for `mlock`.
+"""
+
+import ctypes
+import json
+import os
+import shutil
+import signal
+import sys
+import threading
+from typing import Final, NoReturn
+
+_PR_SET_PDEATHSIG: Final = 1
+_PR_CAPBSET_DROP: Final = 24
+_PR_SET_NO_NEW_PRIVS: Final = 38
+_CAP_SYS_PTRACE: Final = 19
+
+
+def _execute_plugin(executable: int, arguments: list[str], environment: dict[str, str]) -> NoReturn:
+    try:
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
+            signal.signal(number, signal.SIG_DFL)
+        os.execve(executable, arguments, environment)  # noqa: S606 -- the descriptor that the node has verified
+    except (OSError, ValueError) as error:
+        os.write(2, f"[ERROR] cannot execute the plugin: {error}\n".encode())
+    finally:
+        os._exit(126)
+
+
+def _kill_at_end_of_input(pid: int) -> None:
+    try:
+        os.read(0, 1)
+    finally:
+        os.kill(pid, signal.SIGKILL)
+
+
+def supervise(executable: int, directory: str) -> None:
+    """Run the plugin until it or the node ends, then remove its directory and kill this process group."""
+    try:
+        libc = ctypes.CDLL(None)
+        # The node is not dumpable, so reading its memory needs this capability. Only root has it, and may drop it.
+        libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_PTRACE, 0, 0, 0)
+        libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+        arguments, environment = json.loads(sys.stdin.buffer.readline())
+        pid = os.fork()
+        if pid == 0:
+            _execute_plugin(executable, arguments, environment)
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a service manager signals every process; the node decides
+        threading.Thread(target=_kill_at_end_of_input, args=(pid,), daemon=True).start()
+        os.write(0, b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+        os.killpg(0, signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    supervise(int(sys.argv[1]), sys.argv[2])

@@ -1,0 +1,61 @@
+"""Add the OpenAPI documents that external plugins generate to the node's document. Their content is untrusted."""
+
+import asyncio
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.core.components import Components
+from strongroom_node.sdk.errors import RequestError
+from strongroom_storage.errors import WriteFenced
+
+LOAD_TIMEOUT_SECONDS: Final = 5.0
+"""A plugin that takes longer is left out, so that it does not delay the other mounts' description further."""
+
+_VERBS: Final = ("get", "post", "patch", "delete")
+
+
+async def load_documents(components: Components, mount_paths: tuple[str, ...]) -> dict[str, bytes]:
+    """Return the documents of the mounts that generate their own, by path. Raises NotActive on a standby."""
+    loading = {}
+    for path in mount_paths:
+        with suppress(RequestError):
+            route = components.router.find(path)
+            if route is not None and route.type.load_openapi is not None:
+                loading[path] = asyncio.wait_for(route.type.load_openapi(route.engine), LOAD_TIMEOUT_SECONDS)
+    documents = await asyncio.gather(*loading.values(), return_exceptions=True)
+    for error in documents:
+        if isinstance(error, BaseException) and not isinstance(error, RequestError | WriteFenced | TimeoutError):
+            raise error
+    return {path: data if isinstance(data, bytes) else b"null" for path, data in zip(loading, documents, strict=True)}
+
+
+def parse_document(data: bytes) -> tuple[dict[str, dict[str, Any]], dict[str, dict[str, Any]]]:
+    """Return the path items and the schemas of a plugin's document; none if it is malformed."""
+    try:
+        document = msgspec.json.decode(data)
+        items = msgspec.convert(document["paths"], dict[str, dict[str, Any]])
+        schemas = msgspec.convert((document.get("components") or {}).get("schemas") or {}, dict[str, dict[str, Any]])
+        for url, item in items.items():
+            item["parameters"] = list(item.get("parameters") or ())
+            for operation in list_operations(item):
+                operation["operationId"] = str(operation.get("operationId", ""))
+                operation["parameters"] = list(operation.get("parameters") or ())
+            if _may_create_secret(url, item):
+                item["x-strongroom-side-effects"] = True
+    except (msgspec.MsgspecError, LookupError, TypeError, AttributeError):
+        return {}, {}
+    return items, schemas
+
+
+def list_operations(item: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the operations of a path item."""
+    return [item[verb] for verb in _VERBS if verb in item]
+
+
+def _may_create_secret(url: str, item: dict[str, Any]) -> bool:
+    """Return whether the web UI must not read a path unasked. Plugins do not declare that, so all but records may."""
+    if "get" not in item or "delete" in item or (url.startswith("/config") and "post" in item):
+        return False
+    return not any(parameter.get("name") == "list" for parameter in item["get"]["parameters"])

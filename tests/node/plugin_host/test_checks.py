@@ -1,0 +1,146 @@
+"""The checks of a plugin's file, environment, handshake, output and responses, without a process."""
+
+import base64
+import json
+import os
+import ssl
+from dataclasses import replace
+
+import pytest
+from structlog.testing import capture_logs
+from support.fakes.plugin import install_script
+
+from strongroom_node.plugin_host import handshake, logs
+from strongroom_node.plugin_host.backend import messages, paths, responses
+from strongroom_node.plugin_host.binary import HostSettings, PluginBinary, open_verified
+from strongroom_node.plugin_host.errors import TEXT_LENGTH_MAX, PluginFailed, PluginUnavailable
+from strongroom_node.system.openapi.external import parse_document
+
+BINARY = PluginBinary("fake", "secret", "fake", "")
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"sha256": "0" * 64}, "checksums did not match"),
+        ({"command": "missing"}, "No such file"),
+        ({"command": "link"}, "symbolic link"),
+        ({"command": "fifo"}, "not a regular file"),
+        ({"command": ".."}, "not a regular file"),
+        ({"command": "./fake"}, "directly in plugin_directory"),
+    ],
+)
+def test_only_a_regular_file_with_the_registered_checksum_is_opened(tmp_path, change, reason):
+    binary, settings = install_script(tmp_path, "text"), HostSettings(str(tmp_path))
+    (tmp_path / "link").symlink_to("fake")
+    os.mkfifo(tmp_path / "fifo")
+    os.close(open_verified(settings, binary))
+    with pytest.raises(PluginUnavailable, match=reason):
+        open_verified(settings, replace(binary, **change))
+
+
+@pytest.mark.parametrize("name", ["fake", "."])
+def test_file_and_directory_need_the_configured_owner_and_permissions(tmp_path, monkeypatch, name):
+    binary, settings = install_script(tmp_path, "text"), HostSettings(str(tmp_path), file_permissions=0o775)
+    (tmp_path / name).chmod(0o775)
+    os.close(open_verified(settings, binary))
+    (tmp_path / name).chmod(0o757)
+    with pytest.raises(PluginUnavailable, match="writable by other users"):
+        open_verified(settings, binary)
+    monkeypatch.setattr(os, "geteuid", lambda: 4242)
+    with pytest.raises(PluginUnavailable, match="plugin_file_uid"):
+        open_verified(replace(settings, file_uid=4243), binary)
+
+
+def test_catalog_entry_cannot_override_the_protocol_variables():
+    binary = replace(BINARY, env=("PLUGIN_CLIENT_CERT=other", "LANG=de", "A=b=c"))
+    environment = handshake.build_environment(binary, {"LANG": "C", "https_proxy": "p"}, "/d", "ours")
+    assert environment.items() >= {"PLUGIN_CLIENT_CERT": "ours", "LANG": "de", "A": "b=c", "https_proxy": "p"}.items()
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("1|4|unix|/d/s|grpc|{}", "protocol version"),
+        ("1|5|unix|/d/s|netrpc|{}", "protocol version"),
+        ("1|5|tcp|/d/s|grpc|{}", "Unix socket"),
+        ("1|5|unix|/d/../s|grpc|{}", "Unix socket"),
+        ("1|5|unix|/d/s|grpc|", "certificate"),
+    ],
+)
+def test_handshake_needs_the_protocol_the_directory_and_a_certificate(line, reason):
+    der = ssl.PEM_cert_to_DER_cert(handshake.generate_credentials().certificate)
+    encoded, environment = base64.b64encode(der).decode().rstrip("="), handshake.build_environment(BINARY, {}, "/d", "")
+    assert handshake.parse_handshake(f"1|5|unix|/d/s|grpc|{encoded}".encode(), BINARY, environment) == ("/d/s", der)
+    with pytest.raises(handshake.HandshakeInvalid, match=reason):
+        handshake.parse_handshake(line.format(encoded).encode(), BINARY, environment)
+
+
+@pytest.mark.parametrize("is_server", [False, True])
+def test_tls_context_requires_the_certificate_of_the_plugin_alone(is_server):
+    der = ssl.PEM_cert_to_DER_cert(handshake.generate_credentials().certificate)
+    context = handshake.create_tls_context(handshake.generate_credentials(), der, is_server=is_server)
+    assert (context.verify_mode, context.get_ca_certs(binary_form=True)) == (ssl.CERT_REQUIRED, [der])
+
+
+async def test_output_is_sanitized_truncated_and_limited(monkeypatch):
+    monkeypatch.setattr(logs, "time", type("Stopped", (), {"monotonic": lambda: 1.0}))
+    output = logs.PluginLog("fake")
+    with capture_logs() as records:
+        await output.relay("stderr", b'{"@level":"warn","@message":"a\\n\\u001b[2J","plugin":"other"}\n[ERROR] sp')
+        await output.relay("stderr", b"lit\n" + b"x" * 50_000 + b"\n" + b"flood\n" * 1000)
+        await output.relay("stderr", b"flood\n" * 1000)
+    assert [(record["log_level"], record["plugin"], record["text"]) for record in records[:3]] == [
+        ("warning", "fake", "a \ufffd[2J plugin=other"),
+        ("error", "fake", "[ERROR] split"),
+        ("info", "fake", "x" * TEXT_LENGTH_MAX),
+    ]
+    assert [record["event"] for record in records[logs.LINES_PER_SECOND_MAX :]] == ["dropping plugin output"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matching", "others"),
+    [
+        ("login", ["login"], ["login/", "login/a", "logins", "a/login", ""]),
+        ("login/*", ["login/", "login/a/b"], ["login", "logins/a"]),
+        ("log*", ["log", "login/a"], ["lo", "a/log"]),
+        ("a/+/b", ["a/x/b"], ["a/b", "a/x/y/b", "a/x/b/c"]),
+        ("+/open*", ["x/open", "x/opened/y"], ["open", "x/ope"]),
+        ("*", ["", "a/b"], []),
+    ],
+)
+def test_special_path_matches_as_in_vault(pattern, matching, others):
+    assert [path for path in matching + others if paths.matches_special_path(pattern, path)] == matching
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        {"http_status_code": 101},
+        {"http_status_code": "200"},
+        {"http_status_code": 200, "http_content_type": "a\r\nSet-Cookie: b"},
+        {"http_status_code": 200, "http_raw_body": 7},
+        {"http_status_code": 200, "http_raw_cache_control": "a\nb"},
+    ],
+)
+def test_invalid_raw_response_is_rejected(data):
+    with pytest.raises(PluginFailed):
+        responses.build_response("fake", messages.PluginResponse(), data)
+
+
+@pytest.mark.parametrize("fields", [{"num_uses": -1}, {"token_type": 9}, {"alias": messages.PluginAlias()}])
+def test_invalid_login_is_rejected(fields):
+    with pytest.raises(PluginFailed):
+        responses.build_login("fake", messages.PluginAuth(**fields))
+
+
+@pytest.mark.parametrize("document", [None, [], {"paths": {"/a": 1}}, {"paths": {"/a": {"get": 1}}}])
+def test_malformed_openapi_document_describes_nothing(document):
+    assert parse_document(json.dumps(document).encode()) == ({}, {})
+
+
+def test_ui_reads_only_records_and_lists_of_a_plugin_unasked():
+    listing = {"get": {"parameters": [{"name": "list"}]}}
+    items = {"/creds/{n}": {"get": {}, "post": {}}, "/roles/{n}": {"get": {}, "delete": {}}, "/roles/": listing}
+    parsed, _ = parse_document(json.dumps({"paths": items}).encode())
+    assert [url for url, item in parsed.items() if "x-strongroom-side-effects" in item] == ["/creds/{n}"]
