@@ -34,7 +34,7 @@ class TokenIssuer:
         self.provider = ProviderClient(config)
         self.metadata: ProviderCache[DiscoveryDocument] = ProviderCache(self.provider.fetch_discovery_document, now)
         self.exchanges = asyncio.Semaphore(EXCHANGES_MAX)
-        self._fixed = tuple(load_pem_key(text) for text in config.jwt_validation_pubkeys)
+        self._static_keys = tuple(load_pem_key(text) for text in config.jwt_validation_pubkeys)
         self._key_sets: list[KeySet] = [
             ProviderCache((self.provider if source is config else ProviderClient(source)).fetch_keys, now)
             for source in config.split_by_key_set()
@@ -47,7 +47,7 @@ class TokenIssuer:
         """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed."""
         token = SignedToken(text)
         algorithms = self.config.jwt_supported_algs or default
-        if (claims := await verify_with_keys(token, self._fixed, algorithms)) is not None:
+        if (claims := await verify_with_keys(token, self._static_keys, algorithms)) is not None:
             return claims
         return await verify_with_key_sets(token, self._key_sets, algorithms)
 

@@ -51,7 +51,7 @@ PATHS = tuple(
             "arn": Text("ARN of an STS session."),
         },
         side_effects=True,
-        help="Make credentials.",
+        help="Generate credentials for a role.",
     )
     for prefix in ("creds", "sts")
 )

@@ -64,7 +64,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "skip_static_role_import_rotation": Bool("Default of skip_import_rotation for the connection's static roles."),
     "rotation_policy": Ignored("there are no rotation policies; a failed rotation is retried until it succeeds"),
     "plugin_version": Ignored("plugins are built in and have the server's version"),
-    "self_managed": Unsupported("static roles are rotated by the connection's user; give a username and password"),
+    "self_managed": Unsupported("static roles are rotated by the connection's user; provide a username and password"),
     "auth_type": Unsupported("cloud IAM logins are not available; use a password or a client certificate"),
     "service_account_json": Ignored("it is used only with auth_type=gcp_iam, which is not available", secret=True),
     "use_private_ip": Ignored("it is used only with auth_type=gcp_iam, which is not available"),

@@ -36,7 +36,7 @@ class DatabaseEngine(Engine):
         """Initialize the mount. Connections are opened on first use."""
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
-        self._running = BackgroundTasks()
+        self._background_tasks = BackgroundTasks()
         self._next_password: tuple[str, str] | None = None
         """A pregenerated password under the default policy, with its SCRAM verifier."""
         self._is_closed = False
@@ -108,8 +108,8 @@ class DatabaseEngine(Engine):
 
     def precompute_next_password(self) -> None:
         """Generate and hash the next user's password in the background."""
-        if self._next_password is None and "hashing" not in self._running and not self._is_closed:
-            self._running.begin("hashing", self._hash_next_password())
+        if self._next_password is None and "hashing" not in self._background_tasks and not self._is_closed:
+            self._background_tasks.begin("hashing", self._hash_next_password())
 
     async def _hash_next_password(self) -> None:
         password = self.system.generate_password("")

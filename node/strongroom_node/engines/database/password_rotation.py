@@ -45,12 +45,12 @@ class PasswordRotation:
         self._policy = policy
         self._is_resumed = self._was_set = False
         self._rejection_reason = ""
-        self._old = Account(username="")
+        self._old_account = Account(username="")
 
     async def run(self, passwords: Passwords) -> Passwords:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
-        self._old = passwords.turn
-        if passwords.next and passwords.refusals and self._old.password:  # the user is known not to have `next`
+        self._old_account = passwords.turn
+        if passwords.next and passwords.refusals and self._old_account.password:  # the user is known not to have `next`
             rejected_passwords, passwords = passwords, replace(passwords, next="", refusals=0)
             await self.store(rejected_passwords, passwords)
         self._is_resumed = bool(passwords.next)
@@ -97,7 +97,7 @@ class PasswordRotation:
         if await self._has_old_password():
             # The statements changed another account, or a pooler has its own copy of the old password.
             try:
-                await self._run_statements(username, self._old.password)
+                await self._run_statements(username, self._old_account.password)
             except (StatementRejected, PartlyApplied):
                 raise _build_unknown_outcome_error(failure) from None
             self._rejection_reason = (
@@ -109,7 +109,7 @@ class PasswordRotation:
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
 
     async def _has_old_password(self) -> bool:
-        return bool(self._old.password) and not await self._database.try_login(self._old)
+        return bool(self._old_account.password) and not await self._database.try_login(self._old_account)
 
     async def _run_statements(self, username: str, password: str) -> None:
         change = await self._engine.render_statements(

@@ -154,7 +154,7 @@ PATHS = (
                     "the bind account sets the password, and does not need the current one", secret=True
                 ),
                 "rotation_policy": Unsupported("use rotation_period or rotation_schedule"),
-                "disable_automated_rotation": Unsupported("delete the role, or give it a long rotation_period"),
+                "disable_automated_rotation": Unsupported("delete the role, or set a long rotation_period"),
             },
             describe=_describe_role,
             write=_write,

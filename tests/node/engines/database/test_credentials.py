@@ -274,7 +274,7 @@ async def test_next_password_is_hashed_in_advance(node, run_sql):
     leases = []
     for _ in range(3):
         leases.append(await node.request("read", "database/creds/readonly"))
-        await engine._running.join()
+        await engine._background_tasks.join()
         assert engine._next_password is not None
         assert engine._next_password[0] not in {item.data["password"] for item in leases}
     spare = engine._next_password

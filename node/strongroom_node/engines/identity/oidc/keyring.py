@@ -22,20 +22,20 @@ _log = structlog.get_logger("identity")
 class LoadedNamedKey:
     """A named key that is ready to sign, cached between requests."""
 
-    __slots__ = ("_signing", "record")
+    __slots__ = ("_private_key", "record")
 
     def __init__(self, packed: bytes) -> None:
         self.record = KEYS.decode(packed)
-        self._signing: Key | None = None
+        self._private_key: Key | None = None
 
     def sign(self, claims: dict[str, Any]) -> str:
         """Sign the claims as a JWT. Raise BadRequest if they exceed the size limit."""
         public = self.record.signing.public
-        if self._signing is None:
-            self._signing = jws.load_private_key(self.record.signing)
+        if self._private_key is None:
+            self._private_key = jws.load_private_key(self.record.signing)
         if len(msgspec.json.encode(claims)) > jws.TOKEN_BYTES_MAX:
             raise BadRequest(f"the token would have more than {jws.TOKEN_BYTES_MAX} bytes")
-        return jws.sign(self._signing, public, claims)
+        return jws.sign(self._private_key, public, claims)
 
     def iter_public_keys(self, now: int) -> Iterator[dict[str, str]]:
         """Yield the public keys to publish: the current key, the next key, and retired keys that have not expired."""

@@ -52,15 +52,15 @@ class _CRLStream:
     """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
 
     def __init__(self, engine: PKIEngine, ca_id: str, head: CRLHead) -> None:
-        self._left = _compute_crl_size(head)
+        self._bytes_left = _compute_crl_size(head)
         self._chunks = iter_crl_chunks(engine, ca_id, head)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
         for chunk in self._chunks:
-            self._left -= len(chunk)
+            self._bytes_left -= len(chunk)
             yield chunk
-        if self._left:
+        if self._bytes_left:
             raise Unavailable("the CRL was replaced during the download")
 
     def close(self) -> None:

@@ -405,7 +405,9 @@ PATHS = (
         response_fields=responses.TIDY_STATUS,
         help="Read the status of the latest tidy operation.",
     ),
-    Path("tidy-cancel", update=cancel, response_fields=responses.TIDY_STATUS, help="End tidying."),
+    Path(
+        "tidy-cancel", update=cancel, response_fields=responses.TIDY_STATUS, help="Cancel the running tidy operation."
+    ),
     Path(
         "config/auto-tidy",
         fields=_AUTO_TIDY_FIELDS,

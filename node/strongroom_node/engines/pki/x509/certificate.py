@@ -45,8 +45,8 @@ class ParsedCertificate:
     def __init__(self, data: bytes) -> None:
         """Split a stored certificate into its fields. Use `parse_certificate` for untrusted input."""
         self.der = data
-        self._signed = split_signed(data, "the certificate")
-        fields = der.unpack_sequence(self._signed.body, "the certificate", None)
+        self._signed_data = split_signed(data, "the certificate")
+        fields = der.unpack_sequence(self._signed_data.body, "the certificate", None)
         if fields[0].tag == _VERSION_TAG:
             del fields[0]
         if [field.tag for field in fields[:6]] != _REQUIRED_TAGS:
@@ -119,10 +119,10 @@ class ParsedCertificate:
     def is_signed_by(self, issuer: "ParsedCertificate") -> bool:
         """Return whether `issuer` has this certificate's issuer name and the key that signed it."""
         # The outer algorithm identifier is not signed, so it must equal the inner one (RFC 5280, section 4.1.1.2).
-        if self.issuer != issuer.subject or self._algorithm != self._signed.algorithm:
+        if self.issuer != issuer.subject or self._algorithm != self._signed_data.algorithm:
             return False
         try:
-            verify_signature(self._signed, issuer.public_key())
+            verify_signature(self._signed_data, issuer.public_key())
         except (SignatureInvalid, der.DERInvalid):
             return False
         return True
