@@ -104,6 +104,9 @@ class Node:
         assert self.process is not None
         return self.process.pid
 
+    def create_connection(self, seconds: float) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(self.host, self.port, timeout=seconds)
+
     def request(
         self,
         method: str,
@@ -114,7 +117,7 @@ class Node:
         seconds: float = 15.0,
     ) -> Reply:
         """Send one request on a new connection. `body` is bytes, a file or a JSON value. Raises Unanswered."""
-        connection = http.client.HTTPConnection(self.host, self.port, timeout=seconds)
+        connection = self.create_connection(seconds)
         sent = {"X-Vault-Request": "true", **({"X-Vault-Token": token} if token else {}), **(headers or {})}
         try:
             is_encoded = body is None or isinstance(body, bytes) or hasattr(body, "read")

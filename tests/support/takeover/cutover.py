@@ -1,0 +1,174 @@
+"""Three nodes with TLS behind HAProxy, and an hvac application that uses them."""
+
+import http.client
+import socket
+import ssl
+import subprocess
+import threading
+import time
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import hvac
+import psycopg2
+import requests
+import trustme
+from support.harness.clusters.cluster import SHAMIR, Cluster, Node
+from support.harness.polling import wait_for
+from support.servers.databases.base import DATABASE
+from support.servers.debian import package
+from support.servers.server import free_port, stop
+
+HAPROXY_CONFIGURATION = Path(__file__).resolve().parents[3] / "deploy" / "balancers" / "haproxy.cfg"
+SERVER_NAMES = ("one", "two", "three")
+ROUND_INTERVAL_SECONDS = 1.0
+
+TLS_SETTINGS = """tls_cert_file = "{directory}/crt.pem"
+  tls_key_file = "{directory}/key.pem"
+  proxy_protocol_behavior = "allow_authorized"
+  proxy_protocol_authorized_addrs = "127.0.0.1"
+"""
+
+
+def write_certificates(directory):
+    """Write `ca.pem`, and the nodes' `crt.pem` and `key.pem`."""
+    ca = trustme.CA()
+    leaf = ca.issue_cert("127.0.0.1")
+    ca.cert_pem.write_to_path(directory / "ca.pem")
+    leaf.cert_chain_pems[0].write_to_path(directory / "crt.pem")
+    leaf.private_key_pem.write_to_path(directory / "key.pem")
+
+
+class TLSNode(Node):
+    @property
+    def address(self):
+        return f"https://{self.host}:{self.port}"
+
+    def create_connection(self, seconds):
+        context = ssl.create_default_context(cafile=self.folder.parents[1] / "ca.pem")
+        return http.client.HTTPSConnection(self.host, self.port, timeout=seconds, context=context)
+
+
+class TLSOnlyCluster(Cluster):
+    """Nodes of either product with Shamir's seal. The certificates are in the parent of `directory`."""
+
+    def __init__(self, directory, **options):
+        super().__init__(directory, seal=SHAMIR, **options)
+
+    def create_node(self, *arguments, **options):
+        return TLSNode(*arguments, **options)
+
+    def configuration(self, node, *, joins=True):
+        directory = self.folder.parent
+        text = super().configuration(node, joins=joins).replace("http://", "https://")
+        text = text.replace("retry_join { ", f'retry_join {{\n leader_ca_cert_file = "{directory}/ca.pem"\n')
+        return text.replace("tls_disable     = true\n", TLS_SETTINGS.format(directory=directory))
+
+    def unseal(self, node):
+        """Submit the shares and wait, because a joining Vault node is still sealed when it responds."""
+        self.wait(lambda: self.health(node) != 501, f"{node.name} was invited")
+        for share in self.shares[: self.plan[1]]:
+            response = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
+            assert response.status == 200, response
+        self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} is unsealed")
+
+
+class HAProxy:
+    def __init__(self):
+        self.port, self.admin_port = free_port(), free_port()
+        self.address = f"https://127.0.0.1:{self.port}"
+
+    def block_clients(self):
+        self._run_for_each_server("disable server")
+        self._run_for_each_server("shutdown sessions server")
+
+    def admit_clients(self):
+        self._run_for_each_server("enable server")
+
+    def _run_for_each_server(self, command):
+        with socket.create_connection(("127.0.0.1", self.admin_port)) as connection, connection.makefile() as output:
+            connection.sendall(("; ".join(f"{command} nodes/{name}" for name in SERVER_NAMES) + "\n").encode())
+            assert not output.read().strip()
+
+
+@contextmanager
+def running_haproxy(directory, nodes):
+    """Run HAProxy with the configuration of `deploy/`, at local addresses and with an admin socket."""
+    balancer, haproxy = HAProxy(), package("haproxy")
+    text = HAPROXY_CONFIGURATION.read_text().replace("bind :8200", f"bind 127.0.0.1:{balancer.port}")
+    text = text.replace("\nglobal\n", f"\nglobal\n    stats socket ipv4@127.0.0.1:{balancer.admin_port} level admin\n")
+    for name, node in zip(SERVER_NAMES, nodes, strict=True):
+        text = text.replace(f"{name}.example.com:8200", f"127.0.0.1:{node.port}")
+    (directory / "haproxy.cfg").write_text(text.replace("127.0.0.1:8405", f"127.0.0.1:{free_port()}"))
+    with (directory / "haproxy.log").open("wb") as log:
+        command = [haproxy.program, "-db", "-f", directory / "haproxy.cfg"]
+        process = subprocess.Popen(command, env=haproxy.environment, stdout=log, stderr=log)
+    try:
+        yield balancer
+    finally:
+        stop(process)
+
+
+def can_log_in(postgres, username, password):
+    try:
+        with closing(
+            psycopg2.connect(host="127.0.0.1", port=postgres.port, dbname=DATABASE, user=username, password=password)
+        ):
+            return True
+    except psycopg2.OperationalError:
+        return False
+
+
+class HvacApplication:
+    """Logs in once, and then repeats its tasks with one client. It tolerates an outage, but no other error."""
+
+    def __init__(self, address, ca_file, postgres, role_id, secret_id):
+        self._client = hvac.Client(address, token="", verify=str(ca_file))
+        self._client.auth.approle.login(role_id, secret_id)
+        self._postgres = postgres
+        self._lease = self._client.secrets.database.generate_credentials("app")
+        self._ciphertext = self._client.secrets.transit.encrypt_data("app", "b2xk")["data"]["ciphertext"]
+        self._tasks = (self.renew_token, self.decrypt, self.renew_lease, self.use_new_credentials)
+        self._success_times = {task.__name__: 0.0 for task in self._tasks}
+        self.errors = []
+        self._is_stopping = threading.Event()
+        self._thread = threading.Thread(target=self._run)
+        self._thread.start()
+
+    def renew_token(self):
+        assert self._client.auth.token.renew_self()["auth"]["client_token"] == self._client.token
+
+    def decrypt(self):
+        assert self._client.secrets.transit.decrypt_data("app", self._ciphertext)["data"]["plaintext"] == "b2xk"
+
+    def renew_lease(self):
+        assert can_log_in(self._postgres, **self._lease["data"])
+        assert self._client.sys.renew_lease(self._lease["lease_id"])["lease_duration"] > 0
+
+    def use_new_credentials(self):
+        lease = self._client.secrets.database.generate_credentials("app")
+        assert can_log_in(self._postgres, **lease["data"])
+        self._client.sys.revoke_lease(lease["lease_id"])
+
+    def _run(self):
+        while not self._is_stopping.wait(ROUND_INTERVAL_SECONDS):
+            for task in self._tasks:
+                start_time = time.monotonic()
+                try:
+                    task()
+                    self._success_times[task.__name__] = start_time
+                except (requests.ConnectionError, requests.Timeout, hvac.exceptions.VaultDown):
+                    pass
+                except Exception as error:
+                    self.errors.append(f"{task.__name__}: {error!r}")
+
+    def wait_for_tasks(self, *names):
+        """Wait until a new run of each named task, by default of every task, has succeeded."""
+        now, times = time.monotonic(), self._success_times
+        wait_for(lambda: self.errors or all(times[name] > now for name in names or times), lambda: (now, times))
+        assert self.errors == []
+
+    def close(self):
+        self._is_stopping.set()
+        self._thread.join()
+        self._client.adapter.close()
