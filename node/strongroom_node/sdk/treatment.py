@@ -19,6 +19,10 @@ class OnSecondary(Flag):
     """With `LOCAL`: accept the primary's tokens however stale this site is. Only for what a failover needs."""
     NO_REDIRECT = auto()
     """Reject it unless it is handled locally. The caller means this site, and a redirect would act on the primary."""
+    READ_BY_PUT = auto()
+    """With `OPERATION_TOKEN`: a request with that field or its header is a read. Vault's CLI sends the field by PUT."""
+    REKEY_ACCESS = auto()
+    """With `LOCAL`: although unauthenticated, the path needs a token if the node's configuration closes rekeying."""
 
 
 class NamespaceFrom(Enum):

@@ -85,9 +85,9 @@ class CoreSiteGate(SiteGate):
         rule = self._find_rule(request)
         if OnSecondary.LOCAL in rule:
             if OnSecondary.OPERATION_TOKEN in rule:
-                await self._use_operation_token(request)
+                await self._use_operation_token(request, rule)
             if OnSecondary.STALE_TOKENS not in rule:
-                await self._reject_stale_token(request)
+                await self._reject_stale_token(request, rule)
             return self.find_operation_entry(request)
         if not self._is_read_replica() or OnSecondary.NO_REDIRECT in rule:
             raise BadRequest(PATH_DISABLED)
@@ -157,7 +157,7 @@ class CoreSiteGate(SiteGate):
         has_primary_data = bool(state.timelines) and state.timelines[-1].site != self._context.site_id
         return state.serves_reads and self._is_following and has_primary_data
 
-    async def _reject_stale_token(self, request: Request) -> None:
+    async def _reject_stale_token(self, request: Request, rule: OnSecondary) -> None:
         """Raise NoActiveNode if the primary may have revoked the token more than `max_staleness` ago.
 
         A path that needs no token is served as if the request had none.
@@ -172,7 +172,7 @@ class CoreSiteGate(SiteGate):
             return
         route, path = self._context.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
-        is_closed = request.path.startswith("sys/rekey") and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
+        is_closed = OnSecondary.REKEY_ACCESS in rule and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
         if matched is None or not matched[0].unauthenticated or is_closed:
             raise NoActiveNode(TOKEN_UNVERIFIABLE)
         request.token = ""
@@ -202,12 +202,12 @@ class CoreSiteGate(SiteGate):
                 return
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
-    async def _use_operation_token(self, request: Request) -> None:
+    async def _use_operation_token(self, request: Request, rule: OnSecondary) -> None:
         """Authenticate the request by `dr_operation_token` or its header, as Vault's clients send them."""
         await read_body(request)
         token = request.data.get(OPERATION_TOKEN_FIELD) or request.headers.get(_OPERATION_TOKEN_HEADER)
         if isinstance(token, str) and token:
-            if request.path == "sys/storage/raft/configuration":  # Vault's CLI reads it with a PUT, to send the field
+            if OnSecondary.READ_BY_PUT in rule:
                 request.operation = Operation.READ
             request.token = token
             request.data = {name: value for name, value in request.data.items() if name != OPERATION_TOKEN_FIELD}

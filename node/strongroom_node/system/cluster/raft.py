@@ -133,7 +133,10 @@ PATHS = (
     Path(
         "storage/raft/configuration",
         read=read_configuration,
-        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
+        on_secondary=OnSecondary.LOCAL
+        | OnSecondary.NO_REDIRECT
+        | OnSecondary.OPERATION_TOKEN
+        | OnSecondary.READ_BY_PUT,
         help="List the members of the cluster.",
     ),
     Path(

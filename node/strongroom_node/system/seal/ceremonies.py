@@ -115,14 +115,14 @@ def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
             OnSecondary.NO_REDIRECT,
         )  # a secondary has a DR operation token instead
     else:
-        description, rule = "replacing the key shares", OnSecondary.LOCAL
+        description, rule = "replacing the key shares", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS
     return (
         _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", rule, is_open=True),
         _declare_path(
             endpoint,
             _WITH_TOKEN[endpoint],
             f"A step of {description}, for holders of a token.",
-            rule | OnSecondary.NO_REDIRECT,
+            (rule & ~OnSecondary.REKEY_ACCESS) | OnSecondary.NO_REDIRECT,
             is_open=False,
         ),
     )
