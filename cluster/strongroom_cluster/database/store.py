@@ -148,7 +148,7 @@ class DatabaseStore:
         if self.peer_connections.is_open:
             self.peer_connections.renew(credentials)
         else:
-            self.peer_connections.open(None, credentials)
+            self.peer_connections.open(credentials)
             self._connect_to_leader(self.log.leader)
 
     def set_silent(self, *, is_silent: bool) -> None:

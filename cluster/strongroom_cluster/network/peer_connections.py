@@ -1,8 +1,8 @@
 """This node's connections to its peers: the cluster port, consensus, request forwarding and stall notices."""
 
 import asyncio
-from collections.abc import Callable, Mapping
-from typing import Final
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, Protocol
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
 from strongroom_cluster.forwarding.outcome import (
@@ -15,8 +15,6 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.network.listener import ClusterListener, LinkFactory
-from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
-from strongroom_cluster.raft.transport import MTLSTransport, TransportReceiver
 from strongroom_cluster.stalls.notices import PROTOCOL as STALL_NOTICES
 from strongroom_cluster.stalls.receiver import NoticeReceiver
 from strongroom_cluster.stalls.supervisor import ReporterSupervisor, StallParticipant
@@ -28,6 +26,29 @@ GRACE_SECONDS: Final = 2.0
 
 # How long a former leader has to respond to the requests that it was already sent.
 ABANDON_DELAY_SECONDS: Final = 0.5
+
+
+class ConsensusTransport(Protocol):
+    """The transport of consensus messages, which shares the cluster port. Its owner starts it once the port is open."""
+
+    is_silent: bool
+
+    @property
+    def protocols(self) -> Iterable[str]:
+        """Return its ALPN protocols, in order of preference."""
+        ...
+
+    def create_link(self) -> asyncio.Protocol:
+        """Create the server side of a connection whose TLS handshake is complete."""
+        ...
+
+    def renew(self, credentials: NodeCredentials) -> None:
+        """Use a new certificate and new trusted CAs."""
+        ...
+
+    async def close(self) -> None:
+        """Close all connections."""
+        ...
 
 
 class PeerConnections:
@@ -42,7 +63,7 @@ class PeerConnections:
         self,
         host: str,
         port: int,
-        transport: MTLSTransport | None,
+        transport: ConsensusTransport | None,
         handler: ForwardHandler,
         is_member: Callable[[str], bool],
         participant: StallParticipant,
@@ -79,15 +100,15 @@ class PeerConnections:
         """Return the number of requests that this node has forwarded and is waiting for."""
         return 0 if self._outgoing is None else self._outgoing.in_flight_count
 
-    def open(self, receiver: TransportReceiver | None, credentials: NodeCredentials) -> None:
-        """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
+    def open(self, credentials: NodeCredentials) -> None:
+        """Start listening. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.rejection_log)
         # The server's order decides, and a stall reporter also offers forwarding, for older nodes.
         protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.notices.create_link}
         protocols |= dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:
-            protocols |= dict.fromkeys(CONSENSUS, self._transport.create_link)
+            protocols |= dict.fromkeys(self._transport.protocols, self._transport.create_link)
         listener = ClusterListener(self._host, self.port, protocols, credentials, self.rejection_log)
         listener.start()
         self.port = listener.port
@@ -95,9 +116,6 @@ class PeerConnections:
         self._outgoing = ForwardSender(credentials)
         self.reporter = ReporterSupervisor(self._participant, credentials)
         self.reporter.start()
-        if self._transport is not None and receiver is not None:
-            self._transport.rejection_log = self.rejection_log
-            self._transport.start(receiver, credentials)
 
     def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""

@@ -116,6 +116,7 @@ class RaftStore:
         self.log = log
         self.group = GroupCommit(log, describe_shortage=self._describe_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
+        self._transport = transport
         self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
@@ -176,7 +177,9 @@ class RaftStore:
         if self.peer_connections.is_open:
             self.peer_connections.renew(credentials)
         else:
-            self.peer_connections.open(self.log, credentials)
+            self.peer_connections.open(credentials)
+            self._transport.rejection_log = self.peer_connections.rejection_log
+            self._transport.start(self.log, credentials)
 
     async def leave(self) -> None:
         """Transfer leadership, drain in-flight work and stop participating. Idempotent."""

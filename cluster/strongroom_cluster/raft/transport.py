@@ -85,6 +85,8 @@ class TransportReceiver(Protocol):
 class MTLSTransport:
     """One connection to each member. If both sides dial, the connection dialed by the greater ID is retained."""
 
+    protocols = PROTOCOLS
+
     def __init__(self, name: str, timings: RaftTimings, traffic: dict[str, PeerTraffic] | None = None) -> None:
         self.name = name
         self.traffic: dict[str, PeerTraffic] = {} if traffic is None else traffic

@@ -40,7 +40,7 @@ class Node:
         self.peer_addresses = []
         self.notices = []
         self.connections = PeerConnections("127.0.0.1", 0, None, reject_request, lambda _node: True, self)
-        self.connections.open(None, issue(name))
+        self.connections.open(issue(name))
         self.address = f"127.0.0.1:{self.connections.port}"
 
     def on_peer_stalled(self, peer, term):
