@@ -8,7 +8,6 @@ from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki.records import CertificateURLs, Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest
 from strongroom_node.engines.pki.x509 import der, name_constraints
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import CSR
@@ -21,6 +20,7 @@ from strongroom_node.engines.pki.x509.extensions import (
 )
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.template import (
+    ApprovedRequest,
     CertificateTemplate,
     Extensions,
     add_basic_constraints,

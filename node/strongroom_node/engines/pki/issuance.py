@@ -10,14 +10,14 @@ from strongroom_node.engines.pki.inventory import (
     normalize_index_names,
     put_certificate,
 )
-from strongroom_node.engines.pki.paths.urls import resolve_issuer_urls
 from strongroom_node.engines.pki.records import CertificateURLs, Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest, CertificateRequest, evaluate_request, is_expensive
+from strongroom_node.engines.pki.role_policy import CertificateRequest, evaluate_request, is_expensive
+from strongroom_node.engines.pki.url_templates import resolve_issuer_urls
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.serials import generate_serial
 from strongroom_node.engines.pki.x509.signer import CASigner, IssuedCertificate, RSASignatureOptions
-from strongroom_node.engines.pki.x509.template import build_leaf_template
+from strongroom_node.engines.pki.x509.template import ApprovedRequest, build_leaf_template
 from strongroom_node.engines.pki.x509.validity import RuleViolation, ValidityLimits
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.intents import Write

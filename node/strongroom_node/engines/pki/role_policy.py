@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.x509.keypair import RSA_BITS_MIN, KeySpec
 from strongroom_node.engines.pki.x509.name_syntax import (
     HOST_CHARACTERS_MAX,
     NameInvalid,
@@ -23,6 +24,7 @@ from strongroom_node.engines.pki.x509.name_syntax import (
     parse_name,
     to_ascii,
 )
+from strongroom_node.engines.pki.x509.template import NO_VALIDITY, ApprovedRequest
 from strongroom_node.engines.pki.x509.validity import (
     IssuanceRejected,
     RuleViolation,
@@ -46,7 +48,6 @@ COMMON_NAME_CHARACTERS_MAX: Final = 64
 REQUEST_CHARACTERS_MAX: Final = 64 << 10
 """Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
 
-RSA_BITS_MIN: Final = 2048
 
 _INLINE_COMPARISONS_MAX: Final = 500
 """Comparisons of a name with a pattern that take about a millisecond at worst."""
@@ -69,14 +70,6 @@ _NO_COMMON_NAME: Final = RuleViolation(
 _TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
 _NO_MAILBOX: Final = "an email address must be an ASCII mailbox, such as ann@example.com (RFC 5280, section 4.2.1.6)"
 _DEFAULT_VALIDITY: Final = ValidityRequest()
-_NO_TIME: Final = ValidityPeriod(0, 1)
-
-
-class KeySpec(msgspec.Struct, frozen=True):
-    """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
-
-    type: str
-    bits: int
 
 
 class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -99,21 +92,6 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the CSR's subject is copied verbatim instead of being built."""
     unsupported: tuple[str, ...] = ()
     """Types of the CSR's SANs that a role cannot validate, and that are therefore not issued."""
-
-
-class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The approved names and validity period of a certificate. `other_sans` holds otherName SANs as (OID, value)."""
-
-    common_name: str
-    serial_number: str
-    hosts: tuple[str, ...]
-    emails: tuple[str, ...]
-    addresses: tuple[str, ...]
-    uris: tuple[str, ...]
-    user_ids: tuple[str, ...]
-    other_sans: tuple[tuple[str, str], ...] = msgspec.field(name="others", default=())
-    lifetime: ValidityPeriod = _NO_TIME
-    warnings: tuple[str, ...] = ()
 
 
 def evaluate_request(
@@ -150,7 +128,7 @@ def evaluate_request(
         violations += _find_other_san_violations(role, request.other_sans)
         violations += _find_ip_san_violations(role, candidate.addresses, request.source)
         violations += _find_uri_san_violations(role, request)
-    times = _NO_TIME
+    times = NO_VALIDITY
     try:
         times = compute_validity(role, request.times, limits, now)
     except IssuanceRejected as error:

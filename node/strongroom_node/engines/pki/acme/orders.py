@@ -33,11 +33,12 @@ from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.formats import format_chain
 from strongroom_node.engines.pki.issuance import evaluate_role, resolve_signing_issuer, sign_certificate
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest, CertificateRequest
+from strongroom_node.engines.pki.role_policy import CertificateRequest
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
 from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address, is_host
 from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.engines.pki.x509.template import ApprovedRequest
 from strongroom_node.engines.pki.x509.validity import (
     NOT_AFTER_BOUNDS,
     ValidityRequest,

@@ -17,7 +17,7 @@ from strongroom_node.engines.pki.acme.service import (
 )
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
-from strongroom_node.engines.pki.paths.revoke import find_stored_certificate, revoke_certificate
+from strongroom_node.engines.pki.revocation import find_stored_certificate, revoke_certificate
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
 from strongroom_node.engines.pki.x509.keypair import encode_public_der

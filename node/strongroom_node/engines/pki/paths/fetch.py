@@ -8,7 +8,7 @@ from strongroom_node.engines.pki.conditional import build_conditional_response
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.formats import format_chain
-from strongroom_node.engines.pki.paths.revoke import describe_revocation
+from strongroom_node.engines.pki.revocation import describe_revocation
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial

@@ -24,14 +24,18 @@ from strongroom_node.engines.pki.paths.root import list_issuer_certificates
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.keypair import encode_public_der, get_key_spec
 from strongroom_node.engines.pki.x509.serials import generate_serial
 from strongroom_node.engines.pki.x509.signer import RSASignatureOptions
-from strongroom_node.engines.pki.x509.template import ISSUER_EXTENSIONS, CertificateTemplate, encode_url_extensions
+from strongroom_node.engines.pki.x509.template import (
+    ISSUER_EXTENSIONS,
+    ApprovedRequest,
+    CertificateTemplate,
+    encode_url_extensions,
+)
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Text

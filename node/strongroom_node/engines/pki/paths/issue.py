@@ -33,11 +33,12 @@ from strongroom_node.engines.pki.issuance import (
 from strongroom_node.engines.pki.paths.keys import generate_private_key
 from strongroom_node.engines.pki.paths.revoke import LEASE
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest, KeySpec, is_expensive
+from strongroom_node.engines.pki.role_policy import is_expensive
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints
-from strongroom_node.engines.pki.x509.template import list_unknown_usage_warnings
+from strongroom_node.engines.pki.x509.keypair import KeySpec
+from strongroom_node.engines.pki.x509.template import ApprovedRequest, list_unknown_usage_warnings
 from strongroom_node.engines.pki.x509.validity import RuleViolation, format_timestamp
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text

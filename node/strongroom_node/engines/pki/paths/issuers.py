@@ -31,8 +31,9 @@ from strongroom_node.engines.pki.issuer_store import (
     update_chains,
 )
 from strongroom_node.engines.pki.paths.urls import FIELDS as ADDRESS_FIELDS
-from strongroom_node.engines.pki.paths.urls import URL_LIST_NAMES, update_urls
+from strongroom_node.engines.pki.paths.urls import update_urls
 from strongroom_node.engines.pki.records import USAGES, CertificateURLs, Issuer, NameDirectory
+from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
 from strongroom_node.engines.pki.x509.crl_builder import ALGORITHMS
 from strongroom_node.engines.pki.x509.keypair import get_key_spec
 from strongroom_node.engines.pki.x509.serials import format_serial

@@ -24,8 +24,8 @@ from strongroom_node.engines.pki.issuer_store import (
     rename_in_directory,
 )
 from strongroom_node.engines.pki.pem_input import require_pem_field, select_block
-from strongroom_node.engines.pki.role_policy import KeySpec
 from strongroom_node.engines.pki.x509 import keypair
+from strongroom_node.engines.pki.x509.keypair import KeySpec
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, Int, Text

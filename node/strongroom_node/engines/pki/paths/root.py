@@ -23,16 +23,16 @@ from strongroom_node.engines.pki.inventory import build_storage_entries, extract
 from strongroom_node.engines.pki.issuance import evaluate_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
 from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, NO_KMS, generate_private_key, resolve_key
-from strongroom_node.engines.pki.paths.urls import MISSING, expand_urls
+from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest, KeySpec
+from strongroom_node.engines.pki.url_templates import expand_urls
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.engines.pki.x509.keypair import PrivateKey
+from strongroom_node.engines.pki.x509.keypair import KeySpec, PrivateKey
 from strongroom_node.engines.pki.x509.serials import generate_serial
 from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, DistinguishedName
-from strongroom_node.engines.pki.x509.template import CertificateTemplate
+from strongroom_node.engines.pki.x509.template import ApprovedRequest, CertificateTemplate
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Text

@@ -7,8 +7,12 @@ from urllib.parse import urlsplit
 import msgspec
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import CLUSTER, URLS, LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.engine import CLUSTER, URLS, PKIEngine
 from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs
+from strongroom_node.engines.pki.url_templates import (
+    URL_LIST_NAMES,
+    expand_urls,
+)
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -19,18 +23,11 @@ from strongroom_node.sdk.response import Response
 URL_BYTES_MAX: Final = 2048
 URLS_MAX: Final = 16
 
-URL_LIST_NAMES: Final = (
-    "issuing_certificates",
-    "crl_distribution_points",
-    "delta_crl_distribution_points",
-    "ocsp_servers",
-)
 MISSING: Final = (
     "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for systems "
     "to find missing certificates in the chain or to validate revocation status of certificates. Consider updating "
     "/config/urls or the newly generated issuer with this information."
 )
-_TEMPLATE: Final = re.compile(r"\{\{\s*(issuer_id|cluster_path|cluster_aia_path)\s*\}\}")
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]+")
 
 
@@ -43,36 +40,6 @@ def is_url(text: str) -> bool:
     except ValueError:
         return False
     return bool(parts.scheme) and bool(parts.netloc or parts.path.startswith("/"))
-
-
-def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
-    """Expand the templates in a URL. Raise BadRequest if one has no value."""
-    values = {"issuer_id": issuer, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
-
-    def resolve_placeholder(match: re.Match[str]) -> str:
-        if not values[match[1]]:
-            raise BadRequest(f"unable to expand {{{{{match[1]}}}}} in a URL: it has no value; see config/cluster")
-        return values[match[1]]
-
-    return _TEMPLATE.sub(resolve_placeholder, text)
-
-
-def expand_urls(addresses: CertificateURLs, issuer: str, cluster: ClusterURLs) -> CertificateURLs:
-    """Return the URLs with their templates expanded, as they appear in certificates. Raises BadRequest."""
-    if not addresses.enable_templating:
-        return addresses
-    lists: dict[str, Any] = {
-        name: tuple(expand_url(url, issuer, cluster) for url in getattr(addresses, name)) for name in URL_LIST_NAMES
-    }
-    return CertificateURLs(**lists)
-
-
-def resolve_issuer_urls(engine: PKIEngine, name: str, issuer: LoadedIssuer) -> CertificateURLs:
-    """Return the URLs for an issuer's certificates: its own if it has any, otherwise the mount's."""
-    issuer_urls = issuer.stored.addresses
-    if issuer_urls is None or not issuer_urls.has_urls:
-        issuer_urls = engine.get_mount_urls()
-    return expand_urls(issuer_urls, name, engine.get_cluster_config()) if issuer_urls.enable_templating else issuer_urls
 
 
 def update_urls(before: CertificateURLs, request: Request, templating: str) -> CertificateURLs:

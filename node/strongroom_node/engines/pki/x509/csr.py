@@ -8,7 +8,6 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from strongroom_node.engines.pki.batch import Steps
 from strongroom_node.engines.pki.pem_input import CSR_LABELS, select_block
-from strongroom_node.engines.pki.role_policy import KeySpec
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.extensions import (
     EXTENSIONS_MAX,
@@ -17,7 +16,7 @@ from strongroom_node.engines.pki.x509.extensions import (
     decode_alternative_names,
     parse_extensions,
 )
-from strongroom_node.engines.pki.x509.keypair import canonicalize_public_der, get_key_spec
+from strongroom_node.engines.pki.x509.keypair import KeySpec, canonicalize_public_der, get_key_spec
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.verification import (
     SignatureInvalid,

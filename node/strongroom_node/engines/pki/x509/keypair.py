@@ -3,11 +3,11 @@
 from functools import cache
 from typing import Any, Final, cast
 
+import msgspec
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from strongroom_node.engines.pki.role_policy import RSA_BITS_MIN, KeySpec
 from strongroom_node.sdk.crypto.certificates import UNREADABLE, Block, encode_pem
 from strongroom_node.sdk.crypto.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest
@@ -15,6 +15,15 @@ from strongroom_node.sdk.errors import BadRequest
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
+
+class KeySpec(msgspec.Struct, frozen=True):
+    """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
+
+    type: str
+    bits: int
+
+
+RSA_BITS_MIN: Final = 2048
 RSA_BITS: Final = (2048, 3072, 4096, 8192)
 CURVES: Final[dict[int, ec.EllipticCurve]] = {
     224: ec.SECP224R1(),

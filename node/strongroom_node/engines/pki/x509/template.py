@@ -9,7 +9,6 @@ from cryptography import x509
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID, NameOID
 
 from strongroom_node.engines.pki.records import CertificateURLs, Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import (
@@ -25,6 +24,7 @@ from strongroom_node.engines.pki.x509.extensions import (
 )
 from strongroom_node.engines.pki.x509.policies import parse_oid, parse_policy
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, encode_rdn
+from strongroom_node.engines.pki.x509.validity import ValidityPeriod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.memo import memoize
 
@@ -77,6 +77,24 @@ _NOT_COPIED: Final = ISSUER_EXTENSIONS | {
 
 Extensions = dict[x509.ObjectIdentifier, bytes]
 """DER-encoded extensions by OID."""
+
+NO_VALIDITY: Final = ValidityPeriod(0, 1)
+"""A placeholder, until the validity period is computed."""
+
+
+class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """The approved names and validity period of a certificate. `other_sans` holds otherName SANs as (OID, value)."""
+
+    common_name: str
+    serial_number: str
+    hosts: tuple[str, ...]
+    emails: tuple[str, ...]
+    addresses: tuple[str, ...]
+    uris: tuple[str, ...]
+    user_ids: tuple[str, ...]
+    other_sans: tuple[tuple[str, str], ...] = msgspec.field(name="others", default=())
+    lifetime: ValidityPeriod = NO_VALIDITY
+    warnings: tuple[str, ...] = ()
 
 
 class CertificateTemplate(msgspec.Struct, frozen=True):

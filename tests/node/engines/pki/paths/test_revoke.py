@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from support.harness.mounted import MadeHere
 from support.samples.pki import HIERARCHIES
 
-from strongroom_node.engines.pki import records, run_periodic_work
+from strongroom_node.engines.pki import records, revocation, run_periodic_work
 from strongroom_node.engines.pki.crl_publisher import (
     PART_BYTES_MAX,
     WEEK_SECONDS,
@@ -22,7 +22,6 @@ from strongroom_node.engines.pki.crl_publisher import (
     publish_crl,
     put_pending_entry,
 )
-from strongroom_node.engines.pki.paths import revoke
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.request import Operation, Request
@@ -120,7 +119,7 @@ async def test_interrupted_crl_rebuild_is_completed_later(authority, issue, monk
     listed = set()
     for serial in serials:
         with monkeypatch.context() as patched:
-            patched.setattr(revoke, "publish_if_pending", stop)
+            patched.setattr(revocation, "publish_if_pending", stop)
             with pytest.raises(Unavailable):
                 await authority.request("update", "revoke", {"serial_number": serial})
         assert await read_revoked_serials(authority) == listed

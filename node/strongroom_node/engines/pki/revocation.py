@@ -1,0 +1,141 @@
+"""Revoke a certificate and publish that on its CRL, for the API, leases and ACME."""
+
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki.crl_publisher import (
+    REVOKED,
+    build_pending_key,
+    find_revocation_signer,
+    publish_if_pending,
+    put_pending_entry,
+)
+from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
+from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN, has_crl_sign
+from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.crl_builder import encode_entry
+from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key
+from strongroom_node.engines.pki.x509.signer import to_issued_certificate
+from strongroom_node.engines.pki.x509.validity import format_timestamp
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.response import Response
+from strongroom_storage.transaction import Transaction
+
+_ALREADY_EXPIRED: Final = (
+    "certificate with serial {} already expired; refusing to add to CRL. Enable 'AllowExpiredCertRevocation' to allow "
+    "revoking expired certificates."
+)
+SERIAL_CONFLICT: Final = (
+    "a certificate from another CA with the same serial number is already revoked, and a mount "
+    "stores one revocation per serial number: this one is not revoked; import its issuer into a "
+    "separate mount"
+)
+_NO_CRL: Final = "The certificate is revoked, and OCSP reports that, but no issuer of its CA may sign a CRL."
+
+
+class IssuerMissing(BadRequest):
+    """No issuer of the mount signed the certificate."""
+
+
+def find_stored_certificate(engine: PKIEngine, serial: int) -> tuple[ParsedCertificate, str] | None:
+    """Return the stored certificate with this serial number and the ID of its issuer, or None."""
+    packed = engine.view.get(CERTIFICATES + format_serial_key(serial))
+    if packed is None:
+        return None
+    stored = records.decode_certificate(packed)
+    certificate = ParsedCertificate(stored.certificate)
+    return certificate, stored.issuer
+
+
+async def find_signing_issuer(engine: PKIEngine, certificate: ParsedCertificate) -> str:
+    """Return the id of the issuer that signed a certificate. Raises IssuerMissing if the mount has none."""
+    issuers = {name: engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}
+    # In a thread, because all issuers of a mount may have the same subject.
+    signers = (name for name, issuer in issuers.items() if certificate.is_signed_by(issuer))
+    if name := await engine.system.run_blocking(next, signers, ""):
+        return str(name)
+    raise IssuerMissing(
+        "unable to verify signature on presented cert from any present issuer in this mount; certificates from "
+        "previous CAs will need to have their issuing CA and key re-imported if revocation is necessary"
+    )
+
+
+async def revoke_certificate(
+    engine: PKIEngine, certificate: ParsedCertificate, issuer: str, reason: int = 0
+) -> Response | None:
+    """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
+    serial, config, now = format_serial_key(certificate.serial_number), engine.get_crl_config(), engine.now()
+    not_after = int(certificate.not_valid_after_utc.timestamp())
+    # A deleted issuer's certificates are revoked by another issuer of the same CA.
+    signer_id = (
+        issuer if issuer in engine.get_issuer_directory().names else await find_signing_issuer(engine, certificate)
+    )
+    signer = engine.get_issuer(signer_id)
+    if certificate in {engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}:
+        raise BadRequest(
+            f"adding issuer (id: {issuer}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
+        )
+    with engine.view.transaction() as tx:
+        revocation = tx.get_checked(REVOKED + serial, records.decode_revoked)
+        if revocation is None:
+            if not_after < now and not config.allow_expired_cert_revocation:
+                return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
+            revocation = RevocationRecord(
+                ca_id=signer.ca_id, time=now, not_after=not_after, issuer=issuer, reason=reason
+            )
+            record_revocation(tx, certificate.serial_number, revocation)
+            if tx.get(CERTIFICATES + serial) is None:
+                put_certificate(
+                    tx,
+                    build_storage_entries(
+                        to_issued_certificate(certificate), issuer, extract_indexed_names(certificate)
+                    ),
+                )
+        elif not revocation.ca_id and find_stored_certificate(engine, certificate.serial_number) == (
+            certificate,
+            "",
+        ):
+            revocation = msgspec.structs.replace(revocation, ca_id=signer.ca_id, issuer=signer_id)
+            record_revocation(tx, certificate.serial_number, revocation)
+        elif revocation.ca_id != signer.ca_id:
+            raise BadRequest(SERIAL_CONFLICT)
+    await tx.commit()
+    response = Response(data={**describe_revocation(revocation), "state": "revoked"})
+    if not await ensure_on_crl(engine, signer.ca_id, not_after, serial):
+        response.warn(_NO_CRL)
+    if not has_crl_sign(signer.certificate):
+        response.warn(NO_CRL_SIGN.format(signer_id))
+    return response
+
+
+def record_revocation(tx: Transaction, number: int, revocation: RevocationRecord) -> None:
+    """Store a revocation under its serial number, and as a pending entry for the next CRL."""
+    serial = format_serial_key(number)
+    tx.put(REVOKED + serial, records.encode(revocation))
+    put_pending_entry(
+        tx, revocation.ca_id, revocation.not_after, serial, encode_entry(number, revocation.time, revocation.reason)
+    )
+
+
+async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: str) -> bool:
+    """Wait until a CRL lists the entry, unless `auto_rebuild` is set. Return False if no issuer may sign the CRL.
+
+    This also runs for a repeated revocation: the first request may have failed, or its node may have stopped, before
+    the CRL was rebuilt.
+    """
+    key = build_pending_key(ca_id, not_after, serial)
+    if engine.get_crl_config().auto_rebuild or not engine.view.index_of(key):
+        return True
+    if find_revocation_signer(engine, ca_id) is None:
+        return False
+    await publish_if_pending(engine, ca_id, key)
+    return True
+
+
+def describe_revocation(revocation: RevocationRecord) -> dict[str, Any]:
+    """Return the revocation time fields of a response."""
+    return {"revocation_time": revocation.time, "revocation_time_rfc3339": format_timestamp(revocation.time)}
