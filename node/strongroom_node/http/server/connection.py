@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.http.errors import INTERNAL_ERROR, TIMED_OUT, WireError, get_error_headers
 from strongroom_node.http.response import build_error_response, serialize_response
+from strongroom_node.http.server.chunked_writer import send_stream
 from strongroom_node.http.server.client_certificates import get_peer_certificates
-from strongroom_node.http.streaming import send_stream
 from strongroom_node.http.wire import states
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.http.wire.messages import MessageReader

@@ -5,10 +5,15 @@ these context switches cost more than most responses do.
 """
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from strongroom_node.http.server.connection import HTTPConnection
+
+class Flushable(Protocol):
+    """A connection that buffers its responses."""
+
+    def flush(self) -> None:
+        """Write the buffered responses."""
+        ...
 
 
 class Outbox:
@@ -16,11 +21,11 @@ class Outbox:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._pending: list[HTTPConnection] = []
+        self._pending: list[Flushable] = []
         self._sends_immediately = False
         self._sent_at = 0.0
 
-    def add(self, connection: "HTTPConnection") -> None:
+    def add(self, connection: Flushable) -> None:
         """Call `connection.flush` now or in the next loop iteration."""
         if self._sends_immediately and not self._pending:
             # The loop's clock is constant within an iteration, so an equal time may mean a second response in it.
