@@ -9,7 +9,7 @@ from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.visibility import Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.kv_tools.location import KVCaller, KVLocation
-from strongroom_node.system.policy_tools.replay import parse_policies, run_by_size
+from strongroom_node.system.policy_parsing import parse_policies, run_by_size
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine

@@ -6,10 +6,10 @@ so on would reveal the path through the totals.
 
 import heapq
 from collections import Counter as Tally
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 import msgspec
 
@@ -22,9 +22,8 @@ from strongroom_node.policy.impact import (
     distinguishes_below,
     list_changed_patterns,
 )
-from strongroom_node.policy.parse import PolicyInvalid
 from strongroom_node.policy.rules import Policy
-from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
+from strongroom_node.policy.store import StoredPolicy
 from strongroom_node.policy.summary import summarize
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import BadRequest
@@ -33,6 +32,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
+from strongroom_node.system.policy_parsing import parse_policies, run_by_size
 from strongroom_node.system.policy_tools.explain import (
     BODY_BYTES_MAX,
     DENIABLE_PATHS,
@@ -67,7 +67,6 @@ from strongroom_node.usage.totals import (
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-T = TypeVar("T")
 
 SUPPLIED_REQUESTS_MAX: Final = 1000
 """Requests that a caller may supply in one call, so that every change among them fits into the response."""
@@ -132,24 +131,6 @@ class _PolicyCompiler:
         else:
             acl = policy_set.compile_acl(identity, components.now())
         return _Subject(policy_set.policies, identity, acl)
-
-
-async def run_by_size(
-    engine: "SystemEngine", policies: Iterable[Policy | StoredPolicy], work: Callable[..., T], *arguments: Any
-) -> T:
-    """Run work on policies inline, or on a thread if they are large."""
-    if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
-        return await engine.system.run_blocking(work, *arguments)
-    return work(*arguments)
-
-
-async def parse_policies(engine: "SystemEngine", stored: list[StoredPolicy]) -> tuple[Policy, ...]:
-    """Parse policies, on a thread if that is slow. Raises BadRequest."""
-    unparsed = [policy for policy in stored if policy.policy is None]
-    try:
-        return await run_by_size(engine, unparsed, lambda: tuple(policy.parse() for policy in stored))
-    except PolicyInvalid as error:
-        raise BadRequest(str(error)) from None
 
 
 def _list_policy_names(engine: "SystemEngine", caller: Caller) -> tuple[str, ...]:

@@ -16,6 +16,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
+from strongroom_node.system.policy_parsing import parse_policies, run_by_size
 from strongroom_node.system.policy_tools.explain import (
     API_PREFIX_HINT,
     REQUEST_FIELDS,
@@ -25,7 +26,6 @@ from strongroom_node.system.policy_tools.explain import (
     route_query,
 )
 from strongroom_node.system.policy_tools.holders import iter_holders
-from strongroom_node.system.policy_tools.replay import parse_policies, run_by_size
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
