@@ -1,12 +1,11 @@
 """Detection of a path's mount, and the API paths of KV version 2."""
 
 import asyncio
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
+from strongroom_client.common.clock import Clock
 from strongroom_client.errors import RequestRejected
-
-if TYPE_CHECKING:
-    from strongroom_client.session import Session
+from strongroom_client.response import Response
 
 CACHE_SECONDS: Final = 300.0
 """Bounds how long an upgrade from KV version 1 goes unnoticed by a caller that never calls `invalidate`."""
@@ -43,10 +42,20 @@ class Mount(NamedTuple):
         return self.is_kv2 and api_path.startswith(f"{self.path}data/")
 
 
+class Requester(Protocol):
+    """The part of a session that looks up mounts."""
+
+    clock: Clock
+
+    async def request(self, method: str, path: str) -> Response:
+        """Send a request to a path below `/v1/`, and return the successful response."""
+        ...
+
+
 class MountCache:
     """The mounts that a client has used."""
 
-    def __init__(self, session: "Session") -> None:
+    def __init__(self, session: Requester) -> None:
         self._session = session
         self._mounts: dict[str, tuple[Mount, float]] = {}
         self._lock = asyncio.Lock()
