@@ -16,8 +16,8 @@ from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.request import Operation
-from strongroom_storage.barrier.frame import open_frame, seal_frame
 from strongroom_storage.crypto.aead import AEAD
+from strongroom_storage.crypto.frame import open_frame, seal_frame
 
 KEY = bytes(range(32))
 VALUE = KEY * 32  # 1 KiB

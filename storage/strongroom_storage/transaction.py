@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
-from strongroom_storage.barrier.frame import OVERHEAD_BYTES
+from strongroom_storage.crypto.frame import OVERHEAD_BYTES
 from strongroom_storage.entry import (
     BODY_OFFSET,
     TENANT_PREFIX,

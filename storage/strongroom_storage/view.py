@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from strongroom_storage import listing
-from strongroom_storage.barrier.frame import OVERHEAD_BYTES
+from strongroom_storage.crypto.frame import OVERHEAD_BYTES
 from strongroom_storage.entry import BODY_OFFSET, encode_key, read_record_index
 from strongroom_storage.transaction import Transaction
 

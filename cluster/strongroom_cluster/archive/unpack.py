@@ -17,9 +17,9 @@ from strongroom_cluster.fsm import GENERATION_CLASSES
 from strongroom_cluster.snapshots.staging import SPARE_BYTES, StageDraft, StagingRejected, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
-from strongroom_storage.barrier.frame import seal_frame
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.aead import AEAD
+from strongroom_storage.crypto.frame import seal_frame
 from strongroom_storage.entry import (
     BODY_OFFSET,
     FLAGS_BARRIER,

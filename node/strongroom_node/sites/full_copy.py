@@ -24,10 +24,10 @@ from strongroom_node.sites.messages import CopyPart, CopyRequest
 from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, Progress
 from strongroom_storage.backend import Change
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.barrier.frame import seal_frame
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.crypto.frame import seal_frame
 from strongroom_storage.entry import FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, INDEX, KEYRING_KEY, is_bootstrap_key
 from strongroom_storage.files import sync_directory
 

@@ -6,11 +6,11 @@ from functools import partial
 from typing import Final
 
 from strongroom_storage.backend import Backend
-from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.keys import STALE_ROOT_KEY_MESSAGE, BarrierKeys
 from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.stored_keyring import StoredKeyring
 from strongroom_storage.barrier.write_fence import WriteFence
+from strongroom_storage.crypto import frame
 from strongroom_storage.entry import (
     BODY_OFFSET,
     FLAGS_BARRIER,

@@ -6,7 +6,6 @@ from contextlib import suppress
 from typing import Final
 
 from strongroom_storage.backend import Backend
-from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.barrier.root_key_transfer import (
     SUCCESSOR_KEY,
@@ -14,6 +13,7 @@ from strongroom_storage.barrier.root_key_transfer import (
     decrypt_successor_key,
     encrypt_successor_key,
 )
+from strongroom_storage.crypto import frame
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, KEYRING_KEY

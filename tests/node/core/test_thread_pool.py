@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, QUEUED_MAX, ThreadPool
-from strongroom_node.engines.pki.role_policy import KeySpec
 from strongroom_node.engines.pki.x509 import keypair
+from strongroom_node.engines.pki.x509.keypair import KeySpec
 from strongroom_node.sdk.errors import Unavailable
 
 

@@ -8,8 +8,8 @@ import pytest
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.response import encode_response
+from strongroom_node.http.server.chunked_writer import CHUNK_TIMEOUT_SECONDS
 from strongroom_node.http.settings import Timeouts
-from strongroom_node.http.streaming import CHUNK_TIMEOUT_SECONDS
 from strongroom_node.http.wire import states
 from strongroom_node.sdk.errors import Internal, Unavailable
 from strongroom_node.sdk.response import Response, Stream

@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import roles
 from strongroom_node.sites.link_client import LinkRejected
 from strongroom_node.sites.messages import Acknowledgment, Activate, Announce, CopyPart, CopyRequest, Pull
-from strongroom_storage.barrier.frame import read_frame_term
+from strongroom_storage.crypto.frame import read_frame_term
 
 pytestmark = pytest.mark.integration
 

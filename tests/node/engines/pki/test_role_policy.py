@@ -6,13 +6,9 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import (
-    ApprovedRequest,
-    CertificateRequest,
-    KeySpec,
-    evaluate_request,
-    find_violated_rule,
-)
+from strongroom_node.engines.pki.role_policy import CertificateRequest, evaluate_request, find_violated_rule
+from strongroom_node.engines.pki.x509.keypair import KeySpec
+from strongroom_node.engines.pki.x509.template import ApprovedRequest
 from strongroom_node.engines.pki.x509.validity import ValidityLimits, ValidityRequest
 
 NOW = 1_700_000_000

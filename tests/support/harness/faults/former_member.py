@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, decrypt_successor_key
+from strongroom_storage.crypto import frame
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, RESERVED
 from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreCorrupt

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.records import CertificateURLs, Role
-from strongroom_node.engines.pki.role_policy import ApprovedRequest
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import parse_csr
 from strongroom_node.engines.pki.x509.der import OCTET_STRING, SEQUENCE, encode_element, encode_extension, get_member
@@ -28,7 +27,7 @@ from strongroom_node.engines.pki.x509.signer import (
     to_datetime,
     to_issued_certificate,
 )
-from strongroom_node.engines.pki.x509.template import CertificateTemplate, build_leaf_template
+from strongroom_node.engines.pki.x509.template import ApprovedRequest, CertificateTemplate, build_leaf_template
 from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 

@@ -4,8 +4,9 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import REVOKED, put_pending_entry
 from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, LoadedIssuer, load_directory, load_issuer
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.paths.revoke import DEFERRED, record_revocation
+from strongroom_node.engines.pki.paths.revoke import DEFERRED
 from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.revocation import record_revocation
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id, decode_subject_key_id

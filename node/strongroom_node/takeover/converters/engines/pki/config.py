@@ -7,8 +7,8 @@ import msgspec
 from strongroom_node.engines.pki.engine import CLUSTER, CRL_CONFIG, DEFAULT_CRL_CONFIG, URLS
 from strongroom_node.engines.pki.paths.crl import validate_crl_config
 from strongroom_node.engines.pki.paths.tidy import AUTO_TIDY, AutoTidyConfig, TidyOptions
-from strongroom_node.engines.pki.paths.urls import URL_LIST_NAMES
 from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs, CRLConfig
+from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.takeover.context import SourceMount
 from strongroom_node.takeover.converters.structs import read_struct

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_storage.barrier import frame
+from strongroom_storage.crypto import frame
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.errors import FrameInvalid
 
