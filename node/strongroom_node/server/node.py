@@ -19,9 +19,9 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import set_up_development
 from strongroom_node.http.peers import PeerRequests
-from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening

@@ -24,10 +24,10 @@ from strongroom_node.ha.index_header import RequiredIndex
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.responder import API_PREFIX, NAMESPACE_HEADER, Responder
 from strongroom_node.http.server.acceptor import DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.relay import relay_connection, serialize_request
+from strongroom_node.http.server.responder import API_PREFIX, NAMESPACE_HEADER, Responder
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.http.wire.upload import IncomingUpload

@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.harness.edge import FakeCore, message
 
-from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
 from strongroom_node.http.wire import states
 

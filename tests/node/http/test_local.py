@@ -7,7 +7,7 @@ from support.harness.edge import FakeCore, edge, message
 from support.harness.raft_node import running_raft_node
 
 from strongroom_node.http.local import handle_health, is_local_client
-from strongroom_node.http.responder import CoreResponder
+from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.settings import ListenerSettings
 
 JOIN = message("POST", "/v1/sys/storage/raft/join", body=b'{"leader_api_addr": "http://127.0.0.1:1"}')

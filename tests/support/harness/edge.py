@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 
 from strongroom_node.http.fields import check_body_limits, decode_checked_body
-from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.listener import Listener
+from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.runtime.cluster_backend import StandaloneBackend
 from strongroom_node.runtime.core import Core

@@ -12,11 +12,11 @@ import structlog
 
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.forwarded_for import is_in_networks
-from strongroom_node.http.responder import Responder
 from strongroom_node.http.response import DateLine
 from strongroom_node.http.server.acceptor import Acceptor, DispatchConnection, Peer
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.outbox import Outbox
+from strongroom_node.http.server.responder import Responder
 from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, duplicate_socket
 from strongroom_node.http.server.tls import create_tls_context, load_certificates
 from strongroom_node.http.settings import ListenerSettings
