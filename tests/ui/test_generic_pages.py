@@ -28,6 +28,7 @@ ITEMS = {
         },
     ),
     "consul": ("roles", {"consul_policies": "readers"}),
+    "nomad": ("role", {"policies": "readers"}),
     "kubernetes": ("roles", {"allowed_kubernetes_namespaces": "shop", "service_account_name": "deployer"}),
     "ldap": ("role", {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"}),
     "pki": ("roles", {"allowed_domains": "example.org"}),

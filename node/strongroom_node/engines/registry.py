@@ -15,6 +15,7 @@ BUILTIN: Final[dict[str, str]] = {
     "kubernetes": "strongroom_node.engines.kubernetes",
     "kv": "strongroom_node.engines.kv",
     "ldap": "strongroom_node.engines.ldap",
+    "nomad": "strongroom_node.engines.nomad",
     "pki": "strongroom_node.engines.pki",
     "rabbitmq": "strongroom_node.engines.rabbitmq",
     "ssh": "strongroom_node.engines.ssh",

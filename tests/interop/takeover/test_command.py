@@ -29,7 +29,7 @@ def old_secret(source):
 
 @estate(products=("vault",))
 def unsupported_mount(source):
-    source.post("sys/mounts/command-scheduler", type="nomad")
+    source.post("sys/mounts/command-scheduler", type="terraform")
 
 
 @pytest.fixture

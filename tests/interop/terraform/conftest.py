@@ -18,7 +18,9 @@ from support.fakes import openid
 from support.fakes import rabbitmq as fake_rabbitmq
 from support.fakes.gcp import FakeGCP
 from support.fakes.github import running_github
+from support.fakes.nomad import FakeNomad
 from support.fakes.sync_clouds import running_stores_for_servers
+from support.fakes.vault import running_fake
 from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Node, running_cluster
 from support.samples.certificates import Authority, subject
 from support.servers import moto
@@ -28,6 +30,7 @@ from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.servers.databases.mariadb import running_mariadb
 from support.servers.databases.postgres import running_postgres
 from support.servers.managed_directory import create_managed_tree
+from support.servers.nomad import Nomad
 from support.servers.real_services import running_kubernetes
 from support.servers.server import create_offline_environment
 from support.servers.terraform import Terraform
@@ -155,6 +158,12 @@ def postgresql_variable():
         with closing(psycopg2.connect(server.url)) as connection, connection, connection.cursor() as cursor:
             cursor.execute("CREATE ROLE app LOGIN; CREATE ROLE report LOGIN")
         yield {"address": server.address, "database": DATABASE, "username": ADMIN, "password": ADMIN_PASSWORD}
+
+
+@pytest.fixture
+def nomad_variable():
+    with running_fake(vault=FakeNomad()) as fake:
+        yield Nomad(fake.address).bootstrap().access
 
 
 @pytest.fixture

@@ -18,7 +18,6 @@ MISSING_ENGINES = {
     "ad": ["ad_*"],
     "alicloud": ["alicloud_secret_*", "alicloud_access_credentials"],
     "mongodbatlas": ["mongodbatlas_*"],
-    "nomad": ["nomad_*"],
     "terraform": ["terraform_*"],
 }
 MISSING_AUTH_METHODS = {name: [f"{name}_auth_*"] for name in ("alicloud", "cf", "oci")}

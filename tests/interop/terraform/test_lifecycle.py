@@ -86,6 +86,7 @@ NOT_IMPORTED = {
     "vault_ldap_secret_backend_dynamic_role": {"mount", "role_name"},
     "vault_ldap_secret_backend_library_set": {"mount", "name"},
     "vault_ldap_secret_backend_static_role": {"mount", "role_name"},
+    "vault_nomad_secret_backend": {"ca_cert", "client_cert", "client_key", "token"},
     "vault_okta_auth_backend": {"token"},
     "vault_pki_secret_backend_key": {"key_bits", "type"},
     "vault_rabbitmq_secret_backend": {

@@ -22,7 +22,7 @@ async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(
 @pytest.mark.integration
 async def test_converted_cluster_is_held_and_returns_the_report_of_the_command(tmp_path):
     storage = SourceStorage()
-    storage.mount("scheduler/", "nomad")
+    storage.mount("scheduler/", "alicloud")
     async with taken_over(storage, tmp_path, hold=True) as node:
         state = {"state": "held", "converted_at": "2023-11-14T22:13:20Z", "activated_at": None}
         assert (await node.request("read", "sys/takeover")).data == state | node.report

@@ -19,15 +19,15 @@ pytestmark = pytest.mark.integration
 
 
 def test_storage_is_written_only_with_consent_to_each_omission(command, storage, tmp_path):
-    storage.mount("nomad/", "nomad").put("config", {})
+    storage.mount("alicloud/", "alicloud").put("config", {})
     storage.put("core/audit", {"entries": [{"path": "file/"}]})
     storage.put("sys/unknown", {})
     storage.records["sys/counters/damaged"] = b"x" * 40
     code, out, _ = command("-format=json")
     paths = list(list_reasons(json.loads(out)))
-    assert (code, paths) == (2, ["nomad/", "sys/audit/file/", "sys/counters/damaged", "sys/unknown"])
+    assert (code, paths) == (2, ["alicloud/", "sys/audit/file/", "sys/counters/damaged", "sys/unknown"])
     assert json.loads(out)["records"] == {"total": 9, "carried": 3, "obsolete": 3, "omitted": 3}
-    (tmp_path / "consents").write_text("nomad/\nsys/counters/damaged\nsys/unknown\n")
+    (tmp_path / "consents").write_text("alicloud/\nsys/counters/damaged\nsys/unknown\n")
     code, _, err = command("-yes", f"-omit-file={tmp_path}/consents", "-omit=sys/")
     assert (code, err.endswith("\n  sys/audit/file/\n"), (tmp_path / "data").exists()) == (1, True, False)
     assert command("-yes", f"-omit-file={tmp_path}/consents", "-omit=sys/audit/file/")[0] == 0

@@ -96,6 +96,11 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "config/access": "a read omits the token and the certificates",
         "roles/{name}": {"consul_policies": ["read"], "service_identities": ["web:dc1,dc2"], "ttl": 60},
     },
+    "nomad": {
+        "config/access": "a read omits the token and the key",
+        "config/lease": {"ttl": 60, "max_ttl": 3600},
+        "role/{name}": {"policies": ["read"], "global": True},
+    },
     "rabbitmq": {
         "config/lease": {"ttl": 60, "max_ttl": 3600},
         "roles/{name}": {"tags": "management"},

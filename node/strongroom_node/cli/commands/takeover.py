@@ -164,7 +164,7 @@ Print the plan, which writes nothing:
 
 Write the result, and consent to what the plan omits:
 
-    $ vault operator takeover -config=server.hcl -from-snapshot=backup.snap -yes -omit=nomad/
+    $ vault operator takeover -config=server.hcl -from-snapshot=backup.snap -yes -omit=alicloud/
 
 For auto-unseal, or for a storage other than Raft, name the old server's configuration. Stop that
 server before its storage is read:

@@ -69,6 +69,7 @@ ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "kv-v1": (),
     "kv-v2": (_config("config"),),
     "ldap": (_config("config", "bindpass", is_manual=True), _ROLE),
+    "nomad": (_config("config/access", "token", is_manual=True), _config("config/lease"), _ROLE),
     "pki": (_config("config/urls"), _config("config/cluster"), _config("config/crl"), _ROLES),
     "rabbitmq": (_config("config/lease"), _ROLES),
     "ssh": (_ROLES, _config("config/zeroaddress")),

@@ -140,6 +140,12 @@ ldap/rotate-root post=ldap-rotate-root-credentials
 ldap/static-cred/{} get=ldap-request-static-role-credentials
 ldap/static-role get=ldap-list-static-roles
 ldap/static-role/{} delete=ldap-delete-static-role get=ldap-read-static-role post=ldap-write-static-role
+nomad/config/access delete=nomad-delete-access-configuration get=nomad-read-access-configuration
+  post=nomad-configure-access
+nomad/config/lease delete=nomad-delete-lease-configuration get=nomad-read-lease-configuration post=nomad-configure-lease
+nomad/creds/{} get=nomad-generate-credentials
+nomad/role get=nomad-list-roles
+nomad/role/{} delete=nomad-delete-role get=nomad-read-role post=nomad-write-role
 rabbitmq/config/connection post=rabbit-mq-configure-connection
 rabbitmq/config/lease get=rabbit-mq-read-lease-configuration post=rabbit-mq-configure-lease
 rabbitmq/creds/{} get=rabbit-mq-request-credentials

@@ -13,6 +13,7 @@ ENGINES: Final[dict[str, str]] = {
     "kubernetes": "engines.external.kubernetes",
     "kv": "engines.kv",
     "ldap": "engines.external.ldap",
+    "nomad": "engines.external.nomad",
     "pki": "engines.pki",
     "rabbitmq": "engines.external.rabbitmq",
     "ssh": "engines.ssh",

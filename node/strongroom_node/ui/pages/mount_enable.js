@@ -23,6 +23,7 @@ const ENGINES = {
 	kubernetes: ["Kubernetes", "Service account tokens."],
 	rabbitmq: ["RabbitMQ", "Short-lived RabbitMQ users."],
 	consul: ["Consul", "Short-lived Consul tokens."],
+	nomad: ["Nomad", "Short-lived Nomad tokens."],
 	"kv-v1": ["Key/value, version 1", "Static secrets without versions."],
 };
 const METHODS = {

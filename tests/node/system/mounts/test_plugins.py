@@ -34,7 +34,9 @@ async def test_a_plugin_is_reloaded_by_type_and_name():
 
 async def test_an_unknown_type_is_rejected_with_the_types_that_exist():
     async with running_node() as node:
-        error = await node.expect_error("update", "sys/mounts/a", type="nomad")
-        assert "plugin not found in the catalog: nomad (available: aws, azure, consul, database, " in error.messages[0]
+        error = await node.expect_error("update", "sys/mounts/a", type="alicloud")
+        assert (
+            "plugin not found in the catalog: alicloud (available: aws, azure, consul, database, " in error.messages[0]
+        )
         error = await node.expect_error("update", "sys/auth/a", type="oci")
         assert "plugin not found in the catalog: oci (available: approle, aws, azure, cert," in error.messages[0]

@@ -60,10 +60,10 @@ async def test_lease_in_a_namespace_is_scheduled_and_ends_with_an_ancestors_toke
 
 def test_omitted_mount_has_one_entry_that_counts_its_leases_and_tokens(tmp_path):
     storage = SourceStorage()
-    storage.mount("nomad/", "nomad")
+    storage.mount("alicloud/", "alicloud")
     storage.mount("auth/oci/", "oci")
     storage.mount("kv/", "kv")
-    for path in ("nomad/creds/a", "nomad/creds/b", "kv/a", "unmounted/a"):
+    for path in ("alicloud/creds/a", "alicloud/creds/b", "kv/a", "unmounted/a"):
         put_lease(storage, path, {"secret_type": "token"})
     put_token(storage, "auth/oci/login/a")
     put_token(storage, "auth/oci/login/a", expires_in=-1)
@@ -72,7 +72,7 @@ def test_omitted_mount_has_one_entry_that_counts_its_leases_and_tokens(tmp_path)
     lost = "(leases that will not be revoked: 1)"
     assert list_reasons(report) == {
         "auth/oci/": "the type oci is not supported (tokens that end: 1)",
-        "nomad/": "the type nomad is not supported (leases that will not be revoked: 2)",
+        "alicloud/": "the type alicloud is not supported (leases that will not be revoked: 2)",
         "sys/leases/lookup/": f"its mount does not exist {lost}",
         "sys/leases/lookup/kv/": f"leases of this mount type are not supported {lost}",
     }

@@ -1,6 +1,6 @@
-"""The `consul`, `kv`, `rabbitmq`, `ssh` and `totp` engines."""
+"""The `consul`, `kv`, `nomad`, `rabbitmq`, `ssh` and `totp` engines."""
 
-from support.suites.differential.areas import LENIENT
+from support.suites.differential.areas import KEPT, LENIENT
 from support.suites.differential.case import Case, Step, With
 from support.suites.differential.values import CLIENT_KEY_PEM, CLIENT_PEM, SSH_PRIVATE_KEY, SSH_PUBLIC_KEY, URL
 
@@ -25,6 +25,19 @@ CASES = (
         {"consul_policies": "a"},
         {"node_identities": ["B:dc1", "a:dc1"], "service_identities": ["B:dc2,dc1", "a"], "token_type": "management"},
     ),
+    Case(
+        "nomad/config/access",
+        {"address": URL, "token": "t"},
+        {
+            "address": "HTTP://127.0.0.1:1/",
+            "ca_cert": "later",
+            "client_cert": With(CLIENT_PEM, client_key=CLIENT_KEY_PEM),
+            "client_key": With("later", client_cert="later"),
+            "token": "Mixed-Case",
+        },
+    ),
+    Case("nomad/config/lease"),
+    Case("nomad/role/$name", {"policies": "a"}, {"type": With("management", policies=[])}),
     Case(
         "rabbitmq/config/connection",
         {"connection_uri": URL, "username": "u", "password": "p", "verify_connection": False},
@@ -100,6 +113,10 @@ EXPECTED = {
         "The stored token is kept for the same agent, and an agent that cannot be reached for the bootstrap is 503."
     ),
     "consul/roles/* token_type *null|*empty status": LENIENT,
+    "nomad/config/access address *null|*empty status": "The token is sent only to an address that was written.",
+    "nomad/config/access client_cert null|empty status": "Valid certificates are not replaced by invalid ones.",
+    "nomad/config/access max_token_name_length omitted max_token_name_length": KEPT,
+    "nomad/config/access token *null|*empty status": "An agent that cannot be reached for the bootstrap is 503.",
     "secret/metadata/* delete_version_after patch-null *": "Null resets every field of this merge patch (RFC 7396).",
     "ssh/config/ca public_key create-* status": "Given only a private key, Vault discards it and generates another CA.",
     "ssh/config/zeroaddress - orphan read-status": "The list is deleted with its last role.",

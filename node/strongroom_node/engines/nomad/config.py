@@ -1,0 +1,144 @@
+"""`config/access`, with the Nomad agent and the engine's own token, and `config/lease`, with the TTLs of leases."""
+
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.engines.nomad.engine import (
+    ACCESS,
+    TLS_INVALID,
+    Config,
+    NomadEngine,
+    Token,
+    decode_response,
+    describe_failure,
+)
+from strongroom_node.sdk.api import (
+    BadRequest,
+    Duration,
+    Int,
+    Records,
+    Request,
+    Response,
+    Text,
+    apply_request_fields,
+    parse_base_url,
+)
+
+FIRST_FORMAT: Final = 4
+"""An older node lacks this engine, and could not revoke its leases."""
+
+NAME_BYTES_MAX: Final = 256
+"""Nomad's limit for the name of a token."""
+NAME_BYTES_MIN: Final = 32
+"""A shorter name has no room for its unique suffix. Every version of Nomad accepts at least 64 bytes."""
+
+
+class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The TTLs of all leases of the mount; 0 selects the mount's."""
+
+    ttl: float = 0.0
+    max_ttl: float = 0.0
+
+
+LEASE: Final = Records("config/lease", LeaseConfig)
+
+
+def update_config(before: Config | None, request: Request) -> Config:
+    """Apply a request to the configuration. The result has no token if ACLs must be bootstrapped. Raises BadRequest."""
+    config = apply_request_fields(before or Config(address=""), request)
+    config = replace(config, token=config.token.removeprefix("\ufeff").strip())
+    if not (config.token.isascii() and config.token.isprintable()):
+        raise BadRequest("token must be one line of ASCII text")
+    try:
+        base_url = parse_base_url(config.address)
+    except ValueError:
+        raise BadRequest("address must be an http or https URL without user and query") from None
+    if before is not None and "token" not in request.fields and base_url != parse_base_url(before.address):
+        raise BadRequest("address has changed: provide the token too, because the stored one is never sent elsewhere")
+    return config
+
+
+def _list_warnings(config: Config, before: Config | None) -> list[str]:
+    """Return a configuration's warnings. Raises BadRequest if invalid certificates would replace valid ones."""
+    warnings = []
+    if config.has_certificates and not _is_tls_valid(config):
+        if before is not None and before.has_certificates and _is_tls_valid(before):
+            raise BadRequest(f"{TLS_INVALID}; the stored certificates are valid, and were not replaced")
+        warnings.append(f"{TLS_INVALID}; connections with https will fail")
+    elif config.has_certificates and not parse_base_url(config.address).startswith("https:"):
+        warnings.append("certificates have no effect without an https address, and the connection is not encrypted")
+    if 0 < config.max_token_name_length < NAME_BYTES_MIN:
+        warnings.append(f"max_token_name_length is raised to {NAME_BYTES_MIN} in effect, so that names stay unique")
+    return warnings
+
+
+def _is_tls_valid(config: Config) -> bool:
+    try:
+        config.create_tls_context()
+    except ValueError:
+        return False
+    return True
+
+
+async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
+    if not engine.view.all_read(FIRST_FORMAT):
+        raise BadRequest(f"the nomad engine needs storage format {FIRST_FORMAT}: upgrade all nodes first")
+    before = ACCESS.get(engine.view)
+    config = update_config(before, request)
+    warnings = await engine.system.run_blocking(_list_warnings, config, before)
+    if config.token:
+        await ACCESS.change(engine, request, update_config)
+    else:
+        config = replace(config, token=await _bootstrap(engine, config))
+        await ACCESS.change(engine, request, lambda _before, _request: config)
+    await engine.system.retry_removals()
+    return Response(warnings=warnings) if warnings else None
+
+
+async def _bootstrap(engine: NomadEngine, config: Config) -> str:
+    """Bootstrap Nomad's ACLs, and return the management token. Nomad allows this only once."""
+    await engine.system.require_active()
+    with engine.system.connection().asking("login"):
+        response = await engine.send_request(config, "PUT", "acl/bootstrap")
+        if response.status == 200 and (token := decode_response(response, Token).secret_id):
+            return token
+    reason = describe_failure(response, config) if response.status in {400, 403} else f"status {response.status}"
+    raise BadRequest(f"Token not provided and failed to bootstrap ACLs: {reason}")
+
+
+def _describe_config(config: Config) -> dict[str, Any]:
+    return {name: getattr(config, name) for name in ("address", "max_token_name_length", "ca_cert", "client_cert")}
+
+
+PATHS = (
+    *ACCESS.paths(
+        "config/access",
+        fields={
+            "address": Text("URL of a Nomad agent, such as https://nomad.example.com:4646.", common=True),
+            "token": Text("Management token. Without one, the engine bootstraps ACLs.", secret=True, common=True),
+            "max_token_name_length": Int(f"Maximum length of token names, in bytes. Default: {NAME_BYTES_MAX}."),
+            "ca_cert": Text("CA certificates that verify the agent, in PEM. Default: the system's."),
+            "client_cert": Text("Client certificate, in PEM."),
+            "client_key": Text("Private key of the client certificate, in PEM.", secret=True),
+        },
+        write=_write_config,
+        delete=ACCESS.delete,
+        describe=_describe_config,
+        has_create=True,
+        works_on_hold=True,
+        help="Configure the connection to Nomad.",
+    ),
+    *LEASE.paths(
+        "config/lease",
+        fields={
+            "ttl": Duration("Default lease TTL of tokens.", common=True),
+            "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
+        },
+        decide=lambda _before, request: apply_request_fields(LeaseConfig(), request),
+        delete=LEASE.delete,
+        describe=msgspec.structs.asdict,
+        help="Configure the leases of generated tokens.",
+    ),
+)

@@ -1,0 +1,125 @@
+"""Dynamic Nomad tokens. Nomad chooses a token's accessor, so an intent identifies its token by a unique name."""
+
+from functools import partial
+from typing import Final
+from urllib.parse import quote, urlencode
+
+from strongroom_node.engines.nomad.config import LEASE, NAME_BYTES_MAX, NAME_BYTES_MIN, LeaseConfig
+from strongroom_node.engines.nomad.engine import Config, NomadEngine, Token, build_rejection, decode_response
+from strongroom_node.engines.nomad.roles import ROLES, Role
+from strongroom_node.sdk.api import (
+    BadRequest,
+    Creation,
+    Path,
+    Request,
+    Response,
+    Secret,
+    SecretType,
+    SystemUnreachable,
+    Text,
+    Where,
+)
+from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
+from strongroom_storage.crypto.entropy import random_bytes
+
+IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_TIMEOUT_SECONDS + 5.0
+"""How long revocation waits for a creation request that may be in flight."""
+
+SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
+"""Delay before revocation runs a second time, because Nomad cannot time out a request that a node sends late."""
+
+SUFFIX_BYTES: Final = 10
+"""Random bytes at the end of a token's name, where Vault has the time."""
+
+
+def build_token_name(role_name: str, display_name: str, suffix: str, bytes_max: int) -> str:
+    """Return the name of a token. The suffix is never truncated, so that revocation cannot match another token."""
+    limit = min(max(bytes_max, NAME_BYTES_MIN), NAME_BYTES_MAX) if bytes_max > 0 else NAME_BYTES_MAX
+    prefix = f"vault-{role_name}-{display_name}".encode()[: limit - len(suffix) - 1]
+    return f"{prefix.decode(errors='ignore')}-{suffix}"
+
+
+async def _issue_token(engine: NomadEngine, request: Request) -> Response | None:
+    """Create a token with the permissions of a role."""
+    role = ROLES.find(engine, request)
+    role_name = request.get("name")
+    if role is None:
+        raise BadRequest(f'role "{role_name[:64]}" not found')
+    config = engine.get_config()
+    engine.system.connection().require()
+    display_name = "" if request.auth is None else request.auth.display_name
+    name = build_token_name(role_name, display_name, random_bytes(SUFFIX_BYTES).hex(), config.max_token_name_length)
+    lease = LEASE.get(engine.view) or LeaseConfig()
+    secret = Secret(TOKEN.name, ttl=lease.ttl, max_ttl=lease.max_ttl, internal={"accessor_id": "", "name": name})
+    intent = engine.system.intend(
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+    )
+    async with Creation(intent) as creation:
+        token = await creation.send(partial(_create_token, engine, config, role, name))
+    secret.internal["accessor_id"] = token.accessor_id
+    return await intent.settle({"secret_id": token.secret_id, "accessor_id": token.accessor_id})
+
+
+async def _create_token(engine: NomadEngine, config: Config, role: Role, name: str) -> Token:
+    """Create a token. After SystemUnreachable, the token may exist."""
+    body = {"Name": name, "Type": role.type, "Policies": role.policies, "Global": role.is_global}
+    with engine.system.connection().asking("make"):
+        response = await engine.send_request(config, "PUT", "acl/token", body)
+        if response.status != 200:
+            raise build_rejection(response, config)
+        token = decode_response(response, Token)
+        if not (token.accessor_id and token.secret_id):
+            raise SystemUnreachable("Nomad's response has no token")
+    return token
+
+
+async def _revoke_token(engine: NomadEngine, request: Request) -> Response | None:
+    """Delete the token of a lease, or the one that an interrupted request may have created."""
+    config = engine.get_config()
+    accessor_id = request.secret_data["accessor_id"]
+    with engine.system.connection().asking("remove"):
+        accessors = [accessor_id] if accessor_id else await _find_accessors(engine, config, request.secret_data["name"])
+        for accessor in accessors:
+            await _delete_token(engine, config, accessor)
+    return None
+
+
+async def _find_accessors(engine: NomadEngine, config: Config, name: str) -> list[str]:
+    """Return the accessors of the tokens with a name. Nomad before 1.3 ignores the filter, and lists all tokens."""
+    query = urlencode({"filter": f'Name contains "{name.rpartition("-")[2]}"'})
+    response = await engine.send_request(config, "GET", f"acl/tokens?{query}")
+    if response.status != 200:
+        raise build_rejection(response, config)
+    return [token.accessor_id for token in decode_response(response, list[Token]) if token.name == name]
+
+
+async def _delete_token(engine: NomadEngine, config: Config, accessor_id: str) -> None:
+    """Delete a token. Only a response that is certainly Nomad's counts as success."""
+    response = await engine.send_request(config, "DELETE", f"acl/token/{quote(accessor_id, safe='')}")
+    is_deleted = response.status == 200 and "x-nomad-index" in response.headers
+    is_absent = response.status == 400 and b"Cannot delete nonexistent tokens" in response.body
+    if not (is_deleted or is_absent):
+        raise build_rejection(response, config)
+
+
+async def _renew_token(engine: NomadEngine, _request: Request) -> Response:
+    lease = LEASE.get(engine.view) or LeaseConfig()
+    return Response(secret=Secret(TOKEN.name, ttl=lease.ttl, max_ttl=lease.max_ttl))
+
+
+TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token, account_field="accessor_id")
+
+PATHS = (
+    Path(
+        "creds/{name}",
+        fields={"name": Text("Name of the role.", of="role")},
+        read=_issue_token,
+        where=Where.ACTIVE,
+        response_fields={
+            "secret_id": Text("The token's secret ID.", secret=True),
+            "accessor_id": Text("The token's accessor ID."),
+        },
+        side_effects=True,
+        help="Create a Nomad token, which is deleted when its lease expires.",
+    ),
+)

@@ -1,0 +1,50 @@
+"""The Nomad engine."""
+
+from typing import Final
+from uuid import UUID
+
+from strongroom_node.engines.nomad import config, credentials, roles
+from strongroom_node.engines.nomad.config import LEASE, LeaseConfig
+from strongroom_node.engines.nomad.engine import ACCESS
+from strongroom_node.engines.nomad.roles import ROLES
+from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.requests import build_request
+from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.items import Item
+
+_ACCESS_TEXTS: Final = ("address", "token", "ca_cert", "client_cert", "client_key")
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the configuration and the roles."""
+    if record := mount.get("config/access"):
+        with mount.item("config/access", is_essential=True) as item:
+            fields = item.read_json(record)
+            access = {name: fields.text(name) for name in _ACCESS_TEXTS}
+            length = fields.integer("max_token_name_length")
+            request = build_request(config.PATHS, "config/access", {**access, "max_token_name_length": length})
+            with omit_on_error("its address or token is not accepted here: NOMAD_ADDR and Unix sockets are not used"):
+                ACCESS.put(item.tx, "", None, config.update_config(None, request))
+    if record := mount.get("config/lease"):
+        with mount.item("config/lease", is_essential=True) as item:  # without it, tokens would live longer
+            fields = item.read_json(record)
+            LEASE.put(item.tx, "", None, LeaseConfig(ttl=fields.seconds("ttl"), max_ttl=fields.seconds("max_ttl")))
+    for record in mount.scan("role/"):
+        with mount.item(f"role/{record.name}", "roles") as item:
+            fields = item.read_json(record)
+            role = {
+                "name": record.name,
+                "policies": fields.texts("policies"),
+                "type": fields.text("type"),
+                "global": fields.boolean("global"),
+            }
+            request = build_request(roles.PATHS, "role/{name}", role)
+            ROLES.put(item.tx, ROLES.key(request), None, roles.update_role(None, request))
+
+
+def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
+    """Convert the lease of a token."""
+    return ConvertedLease(credentials.TOKEN.name, {"accessor_id": str(UUID(lease.internal.text("accessor_id")))})
+
+
+CONVERTER: Final = MountConverter(convert, convert_lease)

@@ -1,0 +1,40 @@
+"""The configuration, roles and leases of a Nomad mount survive a takeover. Vault and its successor use the fake."""
+
+from types import SimpleNamespace
+
+import pytest
+from support.fakes.nomad import FakeNomad
+from support.fakes.vault import running_fake
+from support.samples.certificates import Authority
+from support.servers.nomad import Nomad
+from support.takeover.estates import estate
+from support.takeover.reads import assert_same_reads
+
+pytestmark = pytest.mark.interop
+
+
+@estate(products=("vault",))
+def nomad(source):
+    agent = Nomad(source.enter(running_fake(vault=FakeNomad())).address).bootstrap()
+    source.post("sys/mounts/nomad", type="nomad")
+    source.post("nomad/config/access", **agent.access, max_token_name_length=64, ca_cert=Authority().pem)
+    source.post("nomad/config/lease", ttl="1h", max_ttl="9h")
+    source.post("nomad/role/app", policies="readers,writers", **{"global": True})
+    source.post("nomad/role/admin", type="management")
+    paths = ("config/access", "config/lease", "role/app", "role/admin")
+    reads = {f"nomad/{path}": source.get(f"nomad/{path}") for path in paths}
+    return SimpleNamespace(agent=agent, reads=reads, lease=source.call("GET", "nomad/creds/app"))
+
+
+def test_new_token_gets_the_same_permissions(server, nomad):
+    assert_same_reads(server, nomad.reads)
+    assert server.list_omitted("nomad/") == {}
+    token = nomad.agent.call("GET", "acl/token/self", token=server.get("nomad/creds/app")["secret_id"])[1]
+    assert (token["Policies"], token["Global"]) == (["readers", "writers"], True)
+
+
+def test_lease_renews_and_its_revocation_deletes_the_token(server, nomad):
+    assert server.post("sys/leases/renew", lease_id=nomad.lease["lease_id"], increment="2h")["lease_duration"] == 7200
+    assert nomad.lease["data"]["accessor_id"] in nomad.agent.list_accessors()
+    server.post("sys/leases/revoke", lease_id=nomad.lease["lease_id"], sync=True)
+    assert nomad.lease["data"]["accessor_id"] not in nomad.agent.list_accessors()

@@ -1,0 +1,78 @@
+"""The `nomad` engine against a fake agent."""
+
+import pytest
+from support.fakes.nomad import FakeNomad
+from support.fakes.vault import running_fake
+from support.harness.hold import try_everything_on_hold
+from support.samples.certificates import Authority
+from support.servers.nomad import Nomad
+from support.suites.nomad_suite import REVOKE_ALL, NomadSuite, configure
+
+from strongroom_node.engines.nomad import credentials
+from strongroom_storage.view import StorageView
+
+
+@pytest.fixture(scope="module")
+def nomad():
+    with running_fake(vault=FakeNomad()) as running:
+        yield Nomad(running.address).bootstrap()
+
+
+@pytest.fixture
+def fake():
+    with running_fake(vault=FakeNomad()) as running:
+        yield running
+
+
+class TestFakeNomad(NomadSuite):
+    async def test_bootstrap_token_is_kept_for_its_address_only(self, node, fake):
+        for _ in range(2):
+            await configure(node, address=fake.address)
+        error = await node.expect_error("update", "nomad/config/access", "root", {"address": f"{fake.address}/other"})
+        assert "provide the token too" in str(error)
+        await node.request("read", "nomad/creds/app")
+        assert fake.paths() == ["PUT acl/bootstrap", "PUT acl/token"]
+
+    @pytest.mark.parametrize(
+        ("status", "body"), [(200, b"<html>"), (404, b"not found"), (403, b"denied: marked-token")]
+    )
+    async def test_revocation_fails_on_a_response_that_is_not_from_nomad(self, node, fake, status, body):
+        await configure(node, address=fake.address, token="marked-token")
+        fake.answer("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Name": "n"})
+        await node.request("read", "nomad/creds/app")
+        fake.answer("DELETE", "acl/token/id", body, status)
+        assert "marked-token" not in str(await node.expect_error("update", REVOKE_ALL, sync=True))
+
+    async def test_acls_are_not_bootstrapped_and_no_token_is_created_on_hold(self, node, fake):
+        bodies = {"config/access": {"address": fake.address}, "role/app": {"policies": "readers"}}
+        rejected = await try_everything_on_hold(node, "nomad/", bodies=bodies)
+        assert rejected == {("config/access", "update"), ("creds/app", "read")}
+        await configure(node, address=fake.address, token="management")
+        assert fake.paths() == []
+
+    async def test_invalid_settings_are_rejected(self, node, fake):
+        access = {"address": fake.address, "token": "t"}
+        await configure(node, **access, ca_cert=Authority().pem)
+        for path, fields, message in (
+            ("config/access", {**access, "address": ""}, "address must be"),
+            ("config/access", {**access, "address": "unix:///nomad.sock"}, "address must be"),
+            ("config/access", {**access, "token": "a\nb"}, "token must be"),
+            ("config/access", {"ca_cert": "later"}, "were not replaced"),
+            ("role/app", {"type": "management"}, "policies should be empty"),
+            ("role/app", {"type": "other"}, "type must be"),
+            ("role/app", {"policies": ""}, "policies cannot be empty"),
+        ):
+            assert message in str(await node.expect_error("update", f"nomad/{path}", "root", fields))
+
+    async def test_connection_is_rejected_while_an_older_node_is_in_the_cluster(self, node, fake, monkeypatch):
+        monkeypatch.setattr(StorageView, "all_read", lambda _view, number: number <= 3)
+        error = await node.expect_error("update", "nomad/config/access", "root", {"address": fake.address})
+        assert "upgrade" in str(error)
+        assert fake.paths() == []
+
+
+@pytest.mark.parametrize(("bytes_max", "length"), [(0, 256), (-1, 256), (1, 32), (64, 64), (1000, 256)])
+def test_long_token_name_is_truncated_before_its_suffix(bytes_max, length):
+    name = credentials.build_token_name("app", "é" * 300, "f" * 20, bytes_max)
+    assert name.endswith("-" + "f" * 20)
+    assert length - 1 <= len(name.encode()) <= length
