@@ -1,0 +1,190 @@
+"""An external backend behind the pipeline. Each test starts a process, so it checks a group of related rules."""
+
+import asyncio
+import json
+
+import pytest
+from support.fakes.plugin import install_fake_plugin
+from support.harness.node import running_node
+from support.harness.plugins import list_plugin_processes
+from support.harness.polling import wait_until
+
+from strongroom_node.plugin_host import instance, process, rpc
+from strongroom_node.plugin_host.backend.declaration import declare_backend
+from strongroom_node.plugin_host.backend.messages import (
+    NANOSECONDS,
+    EntryMessage,
+    LeaseOptions,
+    PluginAlias,
+    PluginAuth,
+    PluginResponse,
+    PluginSecret,
+    RequestReply,
+    StorageEntry,
+)
+from strongroom_node.plugin_host.binary import HostSettings
+from strongroom_node.plugin_host.errors import PluginFailed, PluginUnavailable
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, NotFound, PermissionDenied, Unavailable
+from strongroom_node.sdk.parsing.protobuf_messages import encode_message
+from strongroom_storage.errors import WriteFenced
+
+pytestmark = pytest.mark.integration
+
+YEAR = LeaseOptions(ttl=365 * 86400 * NANOSECONDS, renewable=True)
+
+
+@pytest.fixture
+async def node(tmp_path):
+    async with running_node(plugin_settings=HostSettings(str(tmp_path))) as node:
+        host = node.core.components.node.plugin_host
+        for kind in ("secret", "auth"):
+            binary = install_fake_plugin(tmp_path, kind=kind, env=("OWN=1",))
+            fake = declare_backend("fake", is_auth=kind == "auth", host=host, find_binary=lambda _, b=binary: b)
+            node.core.namespaces.register(lambda _, fake=fake: fake)
+        config = {"max_lease_ttl": "1h", "passthrough_request_headers": ["x-passed", "X-Vault-Token"]}
+        await node.request("update", "sys/mounts/fake", type="fake", config=config)
+        yield node
+    await wait_until(lambda: not list_plugin_processes(tmp_path))
+
+
+def encode_reply(**fields):
+    return encode_message(RequestReply(PluginResponse(**fields))).hex()
+
+
+async def test_plugin_gets_only_authorized_requests_and_no_secret_of_the_node(node, monkeypatch):
+    monkeypatch.setenv("VAULT_SEAL_KEY", "hunter2")
+    await node.policy("p", 'path "fake/*" { capabilities = ["create", "read"] }')
+    token = await node.token("p")
+    headers = {"x-passed": "yes", "X-Other": "no", "X-Vault-Token": token}
+    described = (await node.request("read", "fake/describe", token, headers=headers)).data
+    assert described["request"]["headers"] == {"X-Passed": {"values": ["yes"]}}
+    assert described["environment"]["OWN"] == "1"
+    assert token not in json.dumps(described)
+    assert "hunter2" not in json.dumps(described)
+
+    await node.request("update", "fake/items/a", token, value=1)
+    for operation, path, caller in [("update", "items/a", token), ("read", "admin/a", token), ("read", "login/", "")]:
+        assert isinstance(await node.expect_error(operation, f"fake/{path}", caller), PermissionDenied)
+    assert (await node.request("read", "fake/login", "")).data["request"]["is_unauthenticated"]
+
+    await node.request("update", "sys/mounts/other", type="fake")
+    prefix = node.core.components.mounts.get("fake/").uuid
+    await node.expect_error("update", "other/items/a", key=f"../{prefix}/a", value=2)
+    assert isinstance(await node.expect_error("read", "other/items/a"), NotFound)
+    assert (await node.request("read", "fake/items/a")).data == {"value": 1}
+
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "sys/quotas/namespace/team", max_bytes=20_000)
+    await node.request("update", "team/sys/mounts/fake", type="fake")
+    await node.request("update", "team/fake/items/a", value=1)
+    assert "quota exceeded" in str(await node.expect_error("update", "team/fake/items/b", value="x" * 20_000))
+
+
+async def test_lease_is_limited_and_a_secret_without_a_lease_is_revoked(node):
+    reply = encode_reply(secret=PluginSecret(YEAR, '{"user": "a"}'), data='{"password": "p"}')
+    secret = (await node.request("read", "fake/creds", reply=reply)).secret
+    assert secret.ttl == 3600
+    await node.request("update", "sys/leases/revoke", lease_id=secret.lease_id, sync=True)
+    revocation = (await node.request("read", "fake/items/revoke")).data
+    assert (revocation["path"], json.loads(revocation["data"])) == ("creds", {"password": "p"})
+    assert json.loads(revocation["secret"]["internal_data"]) == {"user": "a"}
+
+    for path, token in [("last-use", await node.token("root", num_uses=1)), ("login", "root")]:
+        await node.expect_error("read", f"fake/{path}", token, reply=reply)
+        assert (await node.request("read", "fake/items/revoke")).data["path"] == path
+
+    login = encode_reply(auth=PluginAuth(YEAR, policies=["admin"]))
+    assert "only a login path of an auth method" in str(await node.expect_error("read", "fake/login", "", reply=login))
+    await node.core.periodic.run_hooks()
+    assert (await node.request("read", "fake/items/rollback")).data["path"] == ""
+
+
+async def test_login_is_limited_like_that_of_a_built_in_method(node):
+    await node.request("update", "sys/auth/fake", type="fake", config={"max_lease_ttl": "1h"})
+    reply = encode_reply(auth=PluginAuth(YEAR, policies=["Root"]))
+    assert "cannot create root tokens" in str(await node.expect_error("update", "auth/fake/login", "", reply=reply))
+
+    reply = encode_reply(
+        auth=PluginAuth(YEAR, '{"a": 1}', policies=["p"], entity_id="other", alias=PluginAlias(name="a"))
+    )
+    assert isinstance(await node.expect_error("update", "auth/fake/other", reply=reply), PluginFailed)
+    auth = (await node.request("update", "auth/fake/login", "", reply=reply)).auth
+    assert (auth.lease_duration, auth.policies) == (3600, ["default", "p"])
+    assert auth.entity_id not in {"", "other"}
+    await node.request("update", "auth/token/renew-self", auth.client_token)
+    renewal = (await node.request("read", "auth/fake/items/renew")).data["auth"]
+    assert (json.loads(renewal["internal_data"]), renewal["alias"]["name"]) == ({"a": 1}, "a")
+
+    auth = (await node.request("update", "auth/fake/login", "", reply=encode_reply(auth=PluginAuth()))).auth
+    assert isinstance(await node.expect_error("update", "auth/token/renew-self", auth.client_token), BadRequest)
+
+
+async def test_garbage_and_a_hanging_handler_fail_only_their_request(node, monkeypatch):
+    pid = (await node.request("read", "fake/describe")).data["pid"]
+    monkeypatch.setattr(rpc, "MESSAGE_BYTES_MAX", 10_000)
+    for operation, reply, reason in [
+        ("read", "ff", "not a valid message"),
+        ("read", encode_reply(data="[1]"), "not a JSON object"),
+        ("read", encode_reply(data=json.dumps({"a": "x" * 10_000})), "larger than"),
+        ("list", encode_reply(data='{"keys": 7}'), "not a list of strings"),
+    ]:
+        with pytest.raises(PluginFailed, match=f'plugin "fake" failed: .*{reason}'):
+            await node.request(operation, "fake/x", reply=reply)
+    with monkeypatch.context() as patch:
+        patch.setattr(instance, "CALL_TIMEOUT_SECONDS", 0.05)
+        with pytest.raises(PluginFailed, match="did not respond within"):
+            await node.request("read", "fake/hang")
+        patch.setattr(process, "CALLS_MAX", 0)
+        with pytest.raises(PluginUnavailable, match="already in flight"):
+            await node.request("read", "fake/describe")
+    await node.request("update", "sys/mounts/broken", type="fake", options={"setup_error": "no licence"})
+    with pytest.raises(PluginUnavailable, match="its setup failed: no licence"):
+        await node.request("read", "broken/describe")
+    assert (await node.request("read", "fake/describe")).data["pid"] == pid
+
+
+async def test_request_that_crashes_the_plugin_is_not_repeated(node):
+    with pytest.raises(PluginFailed, match="connection to it was lost"):
+        await node.request("read", "fake/exit")
+    assert len((await node.request("list", "fake/items/exits")).data["keys"]) == 1
+
+
+async def test_backend_of_an_ended_term_or_a_disabled_mount_cannot_write(node, monkeypatch):
+    await node.request("read", "fake/describe")
+    components = node.core.components
+    engine = components.router.find("fake/").engine
+    put = engine._backend.callbacks.declare()["/pb.Storage/Put"][1]
+    entry = EntryMessage(StorageEntry("a", b"{}"))
+    await put(entry)
+    for target, name, value in [
+        (type(node.core.store.log), "era", 99),
+        (type(node.core.store.log), "is_active", False),
+        (components.mounts, "get_by_accessor", lambda _: None),
+    ]:
+        with monkeypatch.context() as patch:
+            patch.setattr(target, name, value)
+            with pytest.raises(Unavailable, match="replaced or disabled"):
+                await put(entry)
+
+
+async def test_sealing_ends_a_plugin_with_a_call_in_flight(node, tmp_path):
+    await node.request("read", "fake/describe")
+    callbacks = node.core.components.router.find("fake/").engine._backend.callbacks
+    hanging = asyncio.create_task(node.expect_error("read", "fake/hang"))
+    await wait_until(lambda: callbacks.request_contexts)
+    await node.core.seal_manager.seal()
+    await wait_until(lambda: not list_plugin_processes(tmp_path))
+    assert isinstance(await hanging, PluginFailed)
+
+
+async def test_secondary_and_cluster_on_hold_start_no_plugin(node, tmp_path, monkeypatch):
+    engine = node.core.components.router.find("fake/").engine
+    with monkeypatch.context() as patch:
+        patch.setattr(node.core.store.barrier.fence, "prefixes", ())
+        with pytest.raises(WriteFenced):
+            await engine.load_openapi()
+    await node.core.components.hold.start({}, node.now())
+    assert isinstance(await node.expect_error("list", "fake/items"), ClusterOnHold)
+    await node.core.periodic.run_hooks()
+    assert b'"/sys/mounts"' in (await node.request("read", "sys/internal/specs/openapi")).raw.body
+    assert not list_plugin_processes(tmp_path)
