@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, suppress
 from contextvars import Context
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 import structlog
@@ -79,7 +79,7 @@ class PluginProcess:
                     node_end, child_end = socket.socketpair()
                     node_end.setblocking(False)
                     sockets.append(resources.enter_context(node_end))
-                    child_sockets.append(child_ends.enter_context(child_end))
+                    child_sockets.append(child_ends.enter_context(child_end).fileno())
                 self._lifeline, self._stdout, self._stderr = sockets
                 self._supervisor = subprocess.Popen(  # noqa: S603 -- this interpreter, a number and our own paths
                     [sys.executable, "-I", "-S", _SUPERVISOR, str(executable), self._directory],
@@ -105,9 +105,10 @@ class PluginProcess:
         command = msgspec.json.encode([[self.binary.command, *self.binary.args], environment]) + b"\n"
         self._first_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._tasks.begin("stdout", self._read_stdout(command))
+        outcomes: list[asyncio.Future[Any]] = [self._first_line, self._exit]
         try:
             async with asyncio.timeout(START_TIMEOUT_SECONDS):
-                await asyncio.wait([self._first_line, self._exit], return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
                 if self._exit.done():
                     raise PluginUnavailable(name, f"{self._exit_reason} before its handshake; see the server's log")
                 await self._open_channel(handshake.parse_handshake(self._first_line.result(), self.binary, environment))

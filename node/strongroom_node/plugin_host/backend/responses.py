@@ -53,9 +53,10 @@ _decode_object: Final = msgspec.json.Decoder(dict[str, Any] | None).decode
 def decode_object(name: str, text: str) -> dict[str, Any] | None:
     """Decode a JSON object or null from the named plugin. Raises PluginFailed."""
     try:
-        return _decode_object(text or "null")
+        decoded: dict[str, Any] | None = _decode_object(text or "null")
     except (msgspec.MsgspecError, RecursionError):
         raise PluginFailed(name, "its data is not a JSON object") from None
+    return decoded
 
 
 def build_error(error: messages.ProtoError, status: int, text: str) -> errors.RequestError:

@@ -57,7 +57,8 @@ class _Field(NamedTuple):
 def encode_message(message: object) -> bytes:
     """Encode a message."""
     chunks: list[bytes] = []
-    for name, _, tag, codec, container, is_optional in _compile_fields(type(message)):
+    message_type: type = type(message)
+    for name, _, tag, codec, container, is_optional in _compile_fields(message_type):
         value = getattr(message, name)
         if container is not None:
             for item in value.items() if container is dict else value:
