@@ -64,7 +64,7 @@ class PrefixScope:
         cached = self._generations.get(name)
         if cached is not None and cached[0] == epoch:
             return cached[1]
-        generation = self._barrier.whole.index_of(self._prefix + CHANGE_MARKERS + name)
+        generation = self._barrier.root_view.index_of(self._prefix + CHANGE_MARKERS + name)
         if generation:  # a restored marker may have the index of the one that it replaces
             generation += self._barrier.keys.replacements << _INDEX_BITS
         self._generations[name] = (epoch, generation)

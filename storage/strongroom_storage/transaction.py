@@ -125,7 +125,7 @@ class Transaction:
             if key in overlay.values:
                 value = overlay.values[key]
                 return None if value is None else decode(value)
-        return self._barrier.whole.get_checked(full, decode)
+        return self._barrier.root_view.get_checked(full, decode)
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
@@ -139,10 +139,10 @@ class Transaction:
         """List keys like `StorageView.walk`, including unapplied writes."""
         return listing.walk(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
 
-    def unapplied(self, directory: str) -> list[str]:
+    def unapplied(self, folder: str) -> list[str]:
         """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
         self._require_open()
-        prefix, _ = listing.encode_page_start(self._prefix, directory, "")
+        prefix, _ = listing.encode_page_start(self._prefix, folder, "")
         overlays = (self._state.writes, self._barrier.in_flight)
         return sorted({key for overlay in overlays for key in listing.walk(overlay.seek, prefix)})
 

@@ -1,5 +1,6 @@
 """A view of the barrier below one prefix: the only storage that an engine sees."""
 
+import warnings
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
@@ -120,37 +121,46 @@ class StorageView:
             return listing.walk_all(self._backend.scan_keys, *start)
         return listing.walk(self._backend.create_seeker(), *start, limit)
 
-    def all_read(self, number: int) -> bool:
+    def is_format_readable(self, number: int) -> bool:
         """Return whether all nodes of the cluster can read format `number`. During an upgrade, some may not.
 
         Check this before writing a record that the previous release would misread, or corrupt when rewriting it.
         """
-        return self._barrier.all_read(number)
+        return self._barrier.is_format_readable(number)
+
+    if not TYPE_CHECKING:  # so that mypy rejects the released name
+
+        def all_read(self, number: int) -> bool:
+            """Call `is_format_readable`, with a deprecation warning."""
+            warnings.warn(
+                "StorageView.all_read is deprecated: use is_format_readable", DeprecationWarning, stacklevel=2
+            )
+            return self.is_format_readable(number)
 
     def table(
-        self, directory: str, decode: Callable[[bytes], T], previous: Mapping[str, DecodedRecord[T]]
+        self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, DecodedRecord[T]]
     ) -> dict[str, DecodedRecord[T]]:
         """Decode every value at any depth under a prefix, for tables that are held entirely in memory.
 
-        Unchanged entries are reused from `previous`, a previous result, which is much cheaper than decoding them.
+        Unchanged entries are reused from `known`, a previous result, which is much cheaper than decoding them.
         """
         self._barrier.require_unsealed()
         store, loaded_records = self._barrier.keys.replacements, {}
-        start = listing.encode_page_start(self.prefix, directory, "")[0]
+        start = listing.encode_page_start(self.prefix, folder, "")[0]
         for path, index in listing.map_record_indexes(self._backend.scan_records, start).items():
-            entry = previous.get(path)
+            entry = known.get(path)
             if entry is None or entry.changed != index or entry.store != store:
-                entry = DecodedRecord(store, index, decode(self.get(directory + path) or b""))
+                entry = DecodedRecord(store, index, decode(self.get(folder + path) or b""))
             loaded_records[path] = entry
         return loaded_records
 
-    def list_changes(self, directory: str, before: PrefixState | None) -> tuple[list[str], PrefixState]:
+    def list_changes(self, folder: str, before: PrefixState | None) -> tuple[list[str], PrefixState]:
         """Return the keys under a prefix that were written or deleted since `before`, and the current state.
 
         This takes half as long as `table`, and lets the caller update what it derived instead of rebuilding it.
         """
         self._barrier.require_unsealed()
-        start = listing.encode_page_start(self.prefix, directory, "")[0]
+        start = listing.encode_page_start(self.prefix, folder, "")[0]
         state = PrefixState(
             self._barrier.keys.replacements, listing.map_raw_record_indexes(self._backend.scan_records, start)
         )
@@ -160,10 +170,10 @@ class StorageView:
             changed = {*state.indexes, *(before.indexes if before else ())}
         return [key[len(start) :].decode() for key in sorted(changed)], state
 
-    def count(self, directory: str) -> int:
+    def count(self, folder: str) -> int:
         """Count the keys at any depth under a prefix without listing them."""
         self._barrier.require_unsealed()
-        return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, directory, "")[0])
+        return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, folder, "")[0])
 
     def within(self, path: str) -> "StorageView":
         """Return a nested view. `path` must end with a slash."""

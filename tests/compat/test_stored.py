@@ -39,7 +39,7 @@ OF_A_CLUSTER = {
 async def old():
     """A node whose store has the records, and nothing else above the barrier's own."""
     async with running_node() as node:
-        whole = node.core.components.barrier.whole
+        whole = node.core.components.barrier.root_view
         with whole.transaction() as tx:
             for path in whole.walk():
                 try:

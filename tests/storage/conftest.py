@@ -65,7 +65,7 @@ class Vault:
 
     async def put(self, path: str, value: bytes) -> int:
         """Write one value and return the index of the change."""
-        with self.barrier.whole.transaction() as tx:
+        with self.barrier.root_view.transaction() as tx:
             tx.put(path, value)
         return await tx.commit()
 

@@ -26,10 +26,10 @@ async def test_each_scope_has_its_own_keys_and_generations(barrier):
         await tx.commit()
         generations.add(first.generation("policy"))
     assert len(generations) == 3
-    assert (barrier.whole.get("ns/a/sys/x"), second.view("sys/").get("x")) == (b"1", None)
+    assert (barrier.root_view.get("ns/a/sys/x"), second.view("sys/").get("x")) == (b"1", None)
     assert second.generation("policy") == first.generation("mounts") == barrier.generation("policy") == 0
     barrier.on_store_replaced()
-    with barrier.whole.transaction() as tx:
+    with barrier.root_view.transaction() as tx:
         tx.put("other", b"")
     await tx.commit()
     assert first.generation("policy") not in generations
@@ -44,7 +44,7 @@ async def test_hook_sees_size_changes_of_tenant_writes_including_those_in_flight
         ("ns/a/x", b"123", False),
         ("ns/a/x", None, True),
     ):
-        with barrier.whole.transaction() as tx:
+        with barrier.root_view.transaction() as tx:
             tx.delete(key) if value is None else tx.put(key, value)
         if should_commit:
             await tx.commit()
@@ -53,19 +53,19 @@ async def test_hook_sees_size_changes_of_tenant_writes_including_those_in_flight
 
 async def test_a_hook_that_raises_discards_the_whole_transaction(barrier):
     barrier.add_tenant_write_hook(lambda tx: 1 / 0)
-    tx = barrier.whole.transaction()
+    tx = barrier.root_view.transaction()
     with pytest.raises(ZeroDivisionError), tx:  # noqa: PT012
         tx.put("x", b"")
         tx.put("ns/a/x", b"")
     assert await tx.commit() == 0
-    assert barrier.whole.get("x") is None
+    assert barrier.root_view.get("x") is None
 
 
 async def test_every_hook_runs_for_a_tenant_deletion_that_is_not_the_last_write(barrier):
     calls = []
     barrier.add_tenant_write_hook(lambda _tx: calls.append(1))
     barrier.add_tenant_write_hook(lambda _tx: calls.append(2))
-    with barrier.whole.transaction() as tx:
+    with barrier.root_view.transaction() as tx:
         tx.at(barrier.view("ns/a/")).delete("x")
         tx.put("x", b"")
     await tx.commit()

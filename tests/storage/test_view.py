@@ -240,11 +240,11 @@ async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
 async def test_metadata_is_not_readable_while_sealed(vault: Any, method: str, arguments: tuple) -> None:
     vault.barrier.seal()
     with pytest.raises(BarrierSealed):
-        getattr(vault.barrier.whole, method)("a", *arguments)
+        getattr(vault.barrier.root_view, method)("a", *arguments)
 
 
 async def test_table_and_changes_do_not_trust_record_indexes_after_the_store_is_replaced(vault: Any) -> None:
-    view = vault.barrier.whole
+    view = vault.barrier.root_view
     await vault.put("t/k", b"restored")
     restored = vault.records()
     await vault.put("t/k", b"current")
@@ -260,6 +260,12 @@ async def test_cached_record_is_reloaded_if_its_index_decreases(vault: Any) -> N
     await vault.put("k", b"first")
     earlier = vault.records()
     await vault.put("k", b"second")
-    assert vault.barrier.whole.get_checked("k", bytes) == b"second"
+    assert vault.barrier.root_view.get_checked("k", bytes) == b"second"
     vault.replace_records(earlier)
-    assert vault.barrier.whole.get_checked("k", bytes) == b"first"
+    assert vault.barrier.root_view.get_checked("k", bytes) == b"first"
+
+
+def test_released_name_of_the_format_check_works_with_a_warning(vault):
+    vault.barrier.cluster_reads = lambda number: number <= 2
+    with pytest.warns(DeprecationWarning, match="use is_format_readable$"):
+        assert [vault.barrier.root_view.all_read(number) for number in (2, 3)] == [True, False]

@@ -19,7 +19,7 @@ class LoopSupervisor(BackgroundTasks):
 
     def start(self, name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run a loop until `stop`."""
-        self.begin(name, _supervise_loop(name, loop))
+        self.spawn(name, _supervise_loop(name, loop))
 
 
 async def _supervise_loop(name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -83,8 +83,8 @@ class LeasedSecrets:
     async def extend_expiry(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""
         resolved = self._find_secret_type(lease)
-        if resolved is not None and resolved[1].prolong is not None:
-            await resolved[1].prolong(
+        if resolved is not None and resolved[1].extend_expiry is not None:
+            await resolved[1].extend_expiry(
                 resolved[0].engine, _build_request(Operation.RENEW, resolved[0], lease), expire_time
             )
 

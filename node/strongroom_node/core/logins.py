@@ -119,7 +119,7 @@ class LoginProcessor:
             next(existing, login.alias),
             login.alias_metadata,
             login.groups or (),
-            is_typed="{username}" in route.type.login_path or route.type.is_case_blind,
+            is_typed="{username}" in route.type.login_path or route.type.is_case_insensitive,
             former_names=login.former_aliases,
             custom_metadata=login.token.alias_custom_metadata,
         )

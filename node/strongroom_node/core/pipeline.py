@@ -26,7 +26,7 @@ from strongroom_node.sdk.errors import (
     UnsupportedPath,
 )
 from strongroom_node.sdk.fields import Field, coerce_fields
-from strongroom_node.sdk.internal.help import path_help
+from strongroom_node.sdk.internal.help import build_path_help
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
@@ -134,7 +134,7 @@ class Pipeline:
         named_path = route.names.get(id(declaration))
         if named_path is not None:  # canonicalize the path for audit records, leases and quotas
             request.fields = named_path.read(request.fields)
-            path = mount.path + named_path.written(request.fields)
+            path = mount.path + named_path.build_path(request.fields)
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
         return declaration
 
@@ -217,7 +217,10 @@ class Pipeline:
         if route is not None and declaration is not None and id(declaration) in route.names:
             spelling = route.find_spelling(declaration)
             if spelling is not None:
-                acl, path = await self._components.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
+                acl, path = (
+                    await self._components.acl_resolver.load_spelling(acl, spelling),
+                    spelling.canonicalize(path),
+                )
         decision: Decision = acl.check(
             request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
         )
@@ -241,7 +244,9 @@ class Pipeline:
         declaration = request.declaration
         if request.operation is _HELP:
             on_help = None if declaration is None else declaration.on_help
-            return await on_help(route.engine, request) if on_help else path_help(route.type, route.table, request)
+            return (
+                await on_help(route.engine, request) if on_help else build_path_help(route.type, route.table, request)
+            )
         if declaration is None:
             raise UnsupportedPath
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
@@ -296,9 +301,9 @@ class Pipeline:
         declaration = request.declaration
         if declaration is not None and declaration.where is _ACTIVE:
             await self._require_active()  # the handler may act without a write, which a standby would not reject
-        if declaration is None or not declaration.unauthenticated or route.type.alias_of_login is None:
+        if declaration is None or not declaration.unauthenticated or route.type.get_login_alias is None:
             return await handler(route.engine, request)
-        alias = route.type.alias_of_login(request)
+        alias = route.type.get_login_alias(request)
         if not alias:
             return await handler(route.engine, request)
         lockout = self._components.lockout
@@ -354,14 +359,14 @@ def _require_and_truncate_list(data: dict[str, Any], limit: int) -> None:
 
 async def read_body(request: Request) -> None:
     """Decode the body. It may be large only if the path requires a token and the caller presented a valid one."""
-    unread, declaration = request.unread, request.declaration
-    if unread is not None:
+    deferred_body, declaration = request.unread, request.declaration
+    if deferred_body is not None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_known = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
         types = _NO_TYPES if declaration is None else declaration.bodies
-        is_raw = bool(types) and unread.is_one_of(types, is_known=is_known)
-        request.data = {} if is_raw else await unread.read(is_known=is_known)
+        is_raw = bool(types) and deferred_body.is_one_of(types, is_known=is_known)
+        request.data = {} if is_raw else await deferred_body.read(is_known=is_known)
         request.unread = None
 
 

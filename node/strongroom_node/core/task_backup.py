@@ -24,7 +24,7 @@ async def back_up_tasks(components: Components, mount: Mount) -> None:
         components.scope.view(f"lease/task/{mount.accessor}/"),
         components.scope.view(mount.storage_prefix + _PREFIX),
     )
-    if tasks.all_read(_TRASH_FORMAT):
+    if tasks.is_format_readable(_TRASH_FORMAT):
         return
     after = ""
     while keys := tasks.walk("", after, PAGE_SIZE):

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal.envelope import envelope
+from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
@@ -137,7 +137,7 @@ class ResponseWrapper:
 
         May add a warning to the response, for the caller of the wrapped request.
         """
-        body = msgspec.json.encode(envelope(request.id, response))
+        body = msgspec.json.encode(build_envelope_dict(request.id, response))
         now = self._now()
         ttl = request.wrap_ttl or response.wrap_ttl
         accessor = response.auth.accessor if response.auth is not None else response.accessor

@@ -211,9 +211,9 @@ class LeaseRevoker:
                 lease = self._index.get_in_transaction(tx, lease_id)
                 if lease is None:
                     continue
-                if lease.intent is not None and lease.intent.again_seconds:
-                    due = self._now() + lease.intent.again_seconds
-                    pending_creation = replace(lease.intent, again_seconds=0.0)
+                if lease.intent is not None and lease.intent.second_revocation_seconds:
+                    due = self._now() + lease.intent.second_revocation_seconds
+                    pending_creation = replace(lease.intent, second_revocation_seconds=0.0)
                     self._index.put(tx, replace(lease, intent=pending_creation, due=due, is_held=False), lease)
                 else:
                     self._index.delete(tx, lease)

@@ -112,7 +112,7 @@ class RevocationQueues:
 
     def _start_worker(self, key: str, queue: SystemQueue) -> None:
         if key not in self.running and queue.get_batch_size(self._now()):
-            self.running.begin(key, self._drain_queue(key, queue))
+            self.running.spawn(key, self._drain_queue(key, queue))
 
     def get_next_probe_time(self) -> float | None:
         """Return the time of the next probe of an unreachable system, or None if all are reachable."""
@@ -132,7 +132,7 @@ class RevocationQueues:
                     is_empty = True
                     break
                 if intents := [lease for lease in batch if self._must_wait_for_intent(lease)]:
-                    self.running.begin(f"{key}/intents", self._wait_for_intents(intents))
+                    self.running.spawn(f"{key}/intents", self._wait_for_intents(intents))
                     if not (batch := [lease for lease in batch if not self._must_wait_for_intent(lease)]):
                         continue
                 try:

@@ -184,7 +184,7 @@ class TaskRunner:
             rescheduled[entry] = replace(task, at=self._now() + BUSY_RETRY_SECONDS)
             return
         self._busy[system] += 1
-        self.running.begin(key, self._run_task(key, task, system))
+        self.running.spawn(key, self._run_task(key, task, system))
 
     async def _reschedule_tasks(self, rescheduled: dict[str, Task | None]) -> None:
         """Reschedule tasks. None marks a stale index entry, which is deleted."""

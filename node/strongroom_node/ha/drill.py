@@ -146,7 +146,7 @@ class Drills:
             self._started.set()
             await self._mount_manager.enable(mount)
         _log.warning("drill started", kind=kind, seconds=seconds)
-        self._tasks.begin("drill", self._run(record, standbys))
+        self._tasks.spawn("drill", self._run(record, standbys))
         return record
 
     async def finish(self) -> None:

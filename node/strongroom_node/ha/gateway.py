@@ -303,7 +303,7 @@ class Gateway:
     async def _forward_request(self, request: Request) -> Response | None:
         """Forward a request. Raises ForwardRejected if it had no effect, or CommitUnknown if the outcome is unknown."""
         if request.unread is not None:
-            request.data = await request.unread.pass_on()
+            request.data = await request.unread.read_forwarded_fields()
         try:
             payload = encode_request(request)
         except WireInvalid as error:

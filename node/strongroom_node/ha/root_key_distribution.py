@@ -69,7 +69,7 @@ class RootKeyDistributor:
         for node_id in members.addresses:
             if node_id != own_id and await self._send_key_message(node_id, NEXT_ROOT_KEY, successor):
                 holders.add(node_id)
-        if 2 * len(holders & set(members.voters)) <= len(members.voters) and self._barrier.all_read(
+        if 2 * len(holders & set(members.voters)) <= len(members.voters) and self._barrier.is_format_readable(
             KEY_TRANSFER_FORMAT
         ):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")

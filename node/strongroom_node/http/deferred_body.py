@@ -56,7 +56,7 @@ class DeferredBody:
         except WireError as error:
             raise _to_request_error(error) from None
 
-    async def pass_on(self) -> dict[str, Any]:
+    async def read_forwarded_fields(self) -> dict[str, Any]:
         """Prepare the body for forwarding and return the fields to send with it.
 
         A form is decoded here. A JSON object is only checked against the limits; like a body of another media type, it

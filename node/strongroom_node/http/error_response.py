@@ -18,7 +18,9 @@ def build_exception_response(
     `has_effect` is `Request.has_effect`. A caller that does not know it leaves the default, which claims nothing.
     """
     response = _build_response(error, request_id, target)
-    return response.adding(get_outcome_headers(error, has_effect=has_effect)) if response.status >= 500 else response
+    return (
+        response.with_headers(get_outcome_headers(error, has_effect=has_effect)) if response.status >= 500 else response
+    )
 
 
 def _build_response(error: Exception, request_id: str, target: str) -> EncodedResponse:

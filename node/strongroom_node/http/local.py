@@ -112,7 +112,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     response = build_json_response(
         await joiner.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
     )
-    return response.adding({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else response
+    return response.with_headers({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else response
 
 
 async def handle_ceremony(

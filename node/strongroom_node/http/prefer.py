@@ -18,4 +18,4 @@ async def apply_preferences(pending: Awaitable[EncodedResponse], header: str) ->
     response = await pending
     if response.status != 404 or NOT_FOUND_AS_OK not in (part.strip() for part in header.lower().split(",")):
         return response
-    return msgspec.structs.replace(response, status=200).adding({"Preference-Applied": NOT_FOUND_AS_OK})
+    return msgspec.structs.replace(response, status=200).with_headers({"Preference-Applied": NOT_FOUND_AS_OK})

@@ -11,7 +11,7 @@ import msgspec
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.static_headers import DEFAULT_HEADERS, StaticHeaders, format_header_line
 from strongroom_node.sdk.errors import Internal
-from strongroom_node.sdk.internal.envelope import build_envelope, envelope
+from strongroom_node.sdk.internal.envelope import build_envelope, build_envelope_dict
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 _BODILESS: Final = frozenset({204, 304})
@@ -27,11 +27,11 @@ def encode_response(request_id: str, response: Response | None) -> EncodedRespon
     headers = response.headers or None
     raw = response.raw
     if raw is not None:
-        return raw if headers is None else raw.adding(headers)
+        return raw if headers is None else raw.with_headers(headers)
     status = response.status or (404 if response.missing else 200)
     if status == 202 and response.data is None and not response.warnings:
         return EncodedResponse(202, headers=headers)
-    body = envelope(request_id, response) if response.flat else build_envelope(request_id, response)
+    body = build_envelope_dict(request_id, response) if response.flat else build_envelope(request_id, response)
     return EncodedResponse(status, _ENCODER.encode(body), headers=headers)
 
 

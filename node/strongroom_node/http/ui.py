@@ -82,7 +82,7 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
             # Browsers enforce every policy in a list, so an operator's policy can only tighten ours.
             own_policies = [headers[_CSP]] if name.lower() == _CSP.lower() else []
             headers[builtin_names.get(name.lower(), name)] = ", ".join([*own_policies, *values])
-    return _select_response(assets, head, target[0]).adding(headers)
+    return _select_response(assets, head, target[0]).with_headers(headers)
 
 
 def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedResponse:

@@ -42,7 +42,7 @@ class PendingCreation(msgspec.Struct, frozen=True, omit_defaults=True):
 
     wait_seconds: float = 0.0
     """How long creation may continue after the intent was claimed for revocation."""
-    again_seconds: float = 0.0
+    second_revocation_seconds: float = msgspec.field(name="again_seconds", default=0.0)
     """The delay before revocation runs a second time; 0 if once is enough."""
     is_claimed: bool = False
     """Whether revocation has started, so that the intent can no longer become a lease."""

@@ -44,7 +44,7 @@ class CommitPipeline:
     for each other.
 
         while more:
-            await commits.turn()
+            await commits.wait_for_slot()
             with view.transaction() as tx:
                 ...
             commits.add(tx)

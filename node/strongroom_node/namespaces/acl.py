@@ -28,7 +28,7 @@ class ACLLayer(NamedTuple):
 
     def qualify_spelling(self, spelling: Spelling) -> Spelling:
         """Return a spelling for paths as the policies of this layer name them."""
-        return spelling.below(self.prefix)._replace(mount=self.prefix + spelling.mount)
+        return spelling.with_mount(self.prefix)._replace(mount=self.prefix + spelling.mount)
 
 
 class NestedACL(ACL):

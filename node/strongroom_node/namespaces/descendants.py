@@ -167,7 +167,7 @@ class Descendants:
         return record
 
     def _draft_child(self, tx: Transaction, name: str) -> NamespaceRecord:
-        if not self._tree.node.barrier.all_read(FIRST_FORMAT):
+        if not self._tree.node.barrier.is_format_readable(FIRST_FORMAT):
             raise BadRequest(
                 f"namespaces need storage format {FIRST_FORMAT}, which not all nodes of this cluster support yet: "
                 "upgrade or remove the older nodes"

@@ -108,7 +108,7 @@ class NamespaceScheduler:
         if (work.namespace_id, work.kind) in self._running:
             return False
         self._running.add((work.namespace_id, work.kind))
-        self._visits.begin(f"namespace {work.namespace_id} {work.kind}", self._run_visit(work))
+        self._visits.spawn(f"namespace {work.namespace_id} {work.kind}", self._run_visit(work))
         return True
 
     async def _run_visit(self, work: DueWork) -> None:

@@ -94,7 +94,7 @@ class PluginProcess:
         except OSError as error:
             reason = f"cannot create its process or its directory in plugin_tmpdir: {error.strerror}"
             raise PluginUnavailable(self.binary.name, reason) from None
-        self._tasks.begin("stderr", self._relay_output("stderr", self._stderr))
+        self._tasks.spawn("stderr", self._relay_output("stderr", self._stderr))
         self._exit = asyncio.create_task(self._release_after_exit(), name="plugin exit", context=Context())
 
     async def connect(self) -> None:
@@ -104,7 +104,7 @@ class PluginProcess:
         # The environment may hold secrets, so it does not go into the supervisor's command line.
         command = msgspec.json.encode([[self.binary.command, *self.binary.args], environment]) + b"\n"
         self._first_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        self._tasks.begin("stdout", self._read_stdout(command))
+        self._tasks.spawn("stdout", self._read_stdout(command))
         outcomes: list[asyncio.Future[Any]] = [self._first_line, self._exit]
         try:
             async with asyncio.timeout(START_TIMEOUT_SECONDS):
@@ -129,8 +129,8 @@ class PluginProcess:
         if self._is_stopping or self._exit.done():
             raise PluginUnavailable(self.binary.name, self._exit_reason)
         self.is_running = True
-        self._tasks.begin("broker", self._run_broker(channel))
-        self._tasks.begin("stdio", self._relay_stdio(channel))
+        self._tasks.spawn("broker", self._run_broker(channel))
+        self._tasks.spawn("stdio", self._relay_stdio(channel))
 
     # --- output
 
@@ -187,7 +187,7 @@ class PluginProcess:
             return None
         if "health" not in self._tasks:
             self._health_checked = asyncio.Event()
-            self._tasks.begin("health", self._kill_unless_healthy(channel, self._health_checked))
+            self._tasks.spawn("health", self._kill_unless_healthy(channel, self._health_checked))
         return self._health_checked
 
     async def _kill_unless_healthy(self, channel: PluginChannel, checked: asyncio.Event) -> None:

@@ -123,7 +123,7 @@ class ACL:
         """Compile the ACL for a spelling without caching anything, so that a thread can do it."""
         shared = self._shared.spellings.get(spelling) or self._shared.compile_spelling(spelling)
         own = self._own if self._own is _EMPTY_TABLE else self._own.compile_spelling(spelling, shared)
-        denials = (WildcardDenial(spelling.one(denial.pattern), denial.expires) for denial in self._denials)
+        denials = (WildcardDenial(spelling.canonicalize(denial.pattern), denial.expires) for denial in self._denials)
         return ACL(shared, own, tuple(denials))
 
     def add_spelling(self, spelling: Spelling, acl: "ACL") -> "ACL":

@@ -19,7 +19,7 @@ from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.spelling import Spelling
-from strongroom_node.sdk.names.validation import PATH_MARKS
+from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.sdk.request import Operation
 
 _ANY_CAPABILITY: Final = PathRule("", capability.READ)
@@ -58,7 +58,7 @@ class Query:
 
     def canonicalize(self, pattern: str) -> str:
         """Return the form of a path or pattern that the ACL compares."""
-        return pattern if self.spelling is None else self.spelling.one(pattern)
+        return pattern if self.spelling is None else self.spelling.canonicalize(pattern)
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +178,7 @@ def _render_patterns(
     """Yield each rule with the pattern that `render_rules` gives it, or None if it is dropped."""
     for policy in policies:
         for rule in policy.rules:
-            pattern = render_template(rule.path, identity, PATH_MARKS)
+            pattern = render_template(rule.path, identity, PATH_METACHARACTERS)
             if pattern is None and rule.capabilities & capability.DENY:
                 pattern = render_with_placeholders(rule.path, identity)
             yield policy.name, pattern, rule

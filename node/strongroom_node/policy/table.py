@@ -75,8 +75,10 @@ class RuleTable:
 
     def compile_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
         """Compile the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
-        affected_rules = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
-        return RuleTable(((policy, spelling.one(path), rule) for policy, path, rule in affected_rules), base=base)
+        affected_rules = (resolved for resolved in self.rules if spelling.may_match_rule(resolved[1]))
+        return RuleTable(
+            ((policy, spelling.canonicalize(path), rule) for policy, path, rule in affected_rules), base=base
+        )
 
     @property
     def has_wildcards(self) -> bool:

@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_node.policy import capability
 from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 from strongroom_node.policy.rules import ResolvedRule
-from strongroom_node.sdk.names.validation import PATH_MARKS
+from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 
 _CONTEXT_BYTES: Final = 300
 _STRING_BYTES: Final = 70
@@ -92,7 +92,7 @@ def render_rules(
     rendered: list[ResolvedRule] = []
     denials: list[WildcardDenial] = []
     for policy, text, rule in rules:
-        if (path := render_template(text, identity, PATH_MARKS)) is not None:
+        if (path := render_template(text, identity, PATH_METACHARACTERS)) is not None:
             rendered.append((policy, path, rule))
         elif rule.capabilities & capability.DENY and (pattern := render_with_placeholders(text, identity)) is not None:
             denials.append(WildcardDenial(pattern, rule.expires))
@@ -108,7 +108,7 @@ def render_with_placeholders(path: str, identity: IdentityContext | None) -> str
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value:
             return None
-        parts += (PLACEHOLDER if any(character in value for character in PATH_MARKS) else value, literal)
+        parts += (PLACEHOLDER if any(character in value for character in PATH_METACHARACTERS) else value, literal)
     return "".join(parts)
 
 

@@ -44,11 +44,11 @@ class QuotaRoute(Protocol):
 def _get_login_role(request: Request, route: QuotaRoute | None) -> str:
     """Return a login's role as its auth method stores it, or "" for any other request."""
     declaration = request.declaration
-    if route is None or route.type.role_of_login is None or declaration is None or not declaration.unauthenticated:
+    if route is None or route.type.get_login_role is None or declaration is None or not declaration.unauthenticated:
         return ""
     try:
         fields = coerce_fields(declaration.fields, request.data, request.fields)
-        return route.type.role_of_login(route.engine, msgspec.structs.replace(request, fields=fields))
+        return route.type.get_login_role(route.engine, msgspec.structs.replace(request, fields=fields))
     except BadRequest:
         return ""  # the request will be rejected, but still counts
 

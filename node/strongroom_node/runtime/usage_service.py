@@ -182,7 +182,7 @@ class UsageService:
             except Unavailable as error:  # a standby keeps its counters after a 400
                 raise BadRequest(str(error)) from error
             return
-        if self._view.get(_START_TIME_KEY) is None and self._view.all_read(COUNTING_FORMAT):
+        if self._view.get(_START_TIME_KEY) is None and self._view.is_format_readable(COUNTING_FORMAT):
             with self._view.transaction() as tx:
                 tx.put(_START_TIME_KEY, b"%d" % self._core.now())
             await tx.commit()

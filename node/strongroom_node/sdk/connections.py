@@ -3,17 +3,17 @@
     connection = engine.system.connection("pg")     # named as in `intend` and `schedule`; "" if the mount has only one
     connection.require()                            # first step of a client request: fails fast
                                                     # while the system is unreachable
-    with connection.waiting():                      # around queueing; raises Unavailable if the queue is full
-        await turn.acquire()
-    with connection.asking("make"):                 # around each call; "login", "make", "remove" are timed separately
+    with connection.track_waiting():                # around queueing; raises Unavailable if the queue is full
+        await lock.acquire()
+    with connection.track_call("make"):             # around each call; "login", "make", "remove" are timed separately
         async with asyncio.timeout(5):              # inside, so that a timeout is recorded
             await session.execute(statement)
 
-The outcome of the `asking` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
+The outcome of the `track_call` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
 SystemUnreachable mean that it is unreachable. The caller's error has the system's name and the reason; an engine gives
 the reason alone. SystemRejected means that the system rejects the engine itself, for example its
-password. Any other outcome counts as a response. Translate driver errors into these exceptions inside `asking`, with a
-message that contains no secret.
+password. Any other outcome counts as a response. Translate driver errors into these exceptions inside `track_call`,
+with a message that contains no secret.
 
 Revocations and tasks need no `require`: they have their own retry schedule.
 
@@ -26,15 +26,18 @@ this health state when it stops being active. `retry_removals` lets the next req
 from contextlib import AbstractContextManager
 from typing import Protocol
 
+from strongroom_node.sdk.deprecation import renamed_members
 
+
+@renamed_members(asking="track_call", waiting="track_waiting")
 class Connection(Protocol):
     """The health of one external system, across all of the engine's connections to it."""
 
     def require(self) -> None:
         """Raise SystemUnreachable while the system is unreachable. An occasional caller is let through as a probe."""
 
-    def waiting(self) -> AbstractContextManager[None]:
+    def track_waiting(self) -> AbstractContextManager[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
 
-    def asking(self, operation: str) -> AbstractContextManager[None]:
+    def track_call(self, operation: str) -> AbstractContextManager[None]:
         """Time one call and update the system's health from its outcome. `operation` must be from a small set."""

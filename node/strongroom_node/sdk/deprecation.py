@@ -73,6 +73,13 @@ _RENAMED_IN_CLIENT: Final = {
 }
 """The old names of modules that moved to the client, which cannot call `keep_released_names`."""
 
+_KEYWORDS_RENAMED_IN_CLIENT: Final = {
+    "sign_request": {"more": "extra_headers"},
+    "diagnose_pem": {"wanted": "pem_type"},
+    "diagnose_pem_file": {"wanted": "pem_type"},
+}
+"""The old keywords of those functions, by their current names."""
+
 
 def keep_released_names(module_name: str, /, **successors: str) -> None:
     """Keep the old names of a module. Each keyword is an old name, and its value is the current name in that module."""
@@ -92,7 +99,10 @@ def keep_released_module(module_name: str, successor_name: str) -> None:
         successor = import_module(successor_name)
         name = renamed.get(name, name)
         if name in vars(successor):
-            return vars(successor)[name], f"{successor_name}.{name}"
+            value = vars(successor)[name]
+            if keywords := _KEYWORDS_RENAMED_IN_CLIENT.get(name):
+                value = renamed_parameters(**keywords)(value)
+            return value, f"{successor_name}.{name}"
         return _resolvers[successor_name](name)
 
     _add_fallback(sys.modules[module_name], resolve)
@@ -123,18 +133,44 @@ def renamed_parameters(**successors: str) -> Callable[[F], F]:
 
 
 def renamed_fields(**successors: str) -> Callable[[C], C]:
-    """Keep the old names of a dataclass's fields, as keywords and as read-only attributes."""
+    """Keep the old names of a class's fields, as keywords of its constructor and as read-only attributes."""
 
     def decorate(cls: C) -> C:
         cls.__init__ = renamed_parameters(**successors)(cls.__init__)
+        return renamed_members(**successors)(cls)
+
+    return decorate
+
+
+def renamed_members(**successors: str) -> Callable[[C], C]:
+    """Keep the old names of a class's methods and attributes, for reading and calling.
+
+    Do not rename a method that plugins override: nothing would call it under its old name.
+    """
+
+    def decorate(cls: C) -> C:
         for name, successor in successors.items():
-            setattr(cls, name, _create_alias(f"{cls.__name__}.{name}", successor))
+            method = vars(cls).get(successor)
+            alias = f"{cls.__name__}.{name}"
+            if inspect.isfunction(method):
+                setattr(cls, name, _create_method_alias(alias, method))
+            else:
+                setattr(cls, name, _create_attribute_alias(alias, successor))
         return cls
 
     return decorate
 
 
-def _create_alias(name: str, successor: str) -> property:
+def _create_method_alias(name: str, successor: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(successor)
+    def call_successor(instance: object, /, *args: Any, **kwargs: Any) -> Any:
+        _warn(name, successor.__name__)
+        return getattr(instance, successor.__name__)(*args, **kwargs)
+
+    return call_successor
+
+
+def _create_attribute_alias(name: str, successor: str) -> property:
     def get_successor(instance: object) -> object:
         _warn(name, successor)
         return getattr(instance, successor)

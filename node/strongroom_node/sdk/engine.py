@@ -50,6 +50,7 @@ class Engine:
 Handler = Callable[[Any, Request], Awaitable[Response | None]]
 
 
+@renamed_fields(prolong="extend_expiry")
 @dataclass(frozen=True, slots=True)
 class SecretType:
     """A type of leased secret, with its renewal and revocation handlers. See `sdk/intents.py` for creation.
@@ -61,16 +62,16 @@ class SecretType:
     causes a later retry; `SystemUnreachable` does not count as a failed attempt.
     `revoke_together` revokes a batch. If it raises, the whole batch fails and each secret is retried alone.
 
-    `renew` returns the new `Secret` in its response; without it, leases cannot be renewed. `prolong` sets the lease's
-    expiry, in Unix seconds, in the external system. It runs after `renew` and before the new expiry is stored, and only
-    if the expiry moves later: otherwise revocation comes early enough.
+    `renew` returns the new `Secret` in its response; without it, leases cannot be renewed. `extend_expiry` sets the
+    lease's expiry, in Unix seconds, in the external system. It runs after `renew` and before the new expiry is stored,
+    and only if the expiry moves later: otherwise revocation comes early enough.
     """
 
     name: str
     revoke: Handler | None = None
     renew: Handler | None = None
     revoke_together: Callable[[Any, Sequence[Request]], Awaitable[None]] | None = None
-    prolong: Callable[[Any, Request, float], Awaitable[None]] | None = None
+    extend_expiry: Callable[[Any, Request, float], Awaitable[None]] | None = None
     drop: Callable[[Transaction, Mapping[str, Any]], None] | None = None
     account_field: str = ""
     """The key of the internal data that names the external account. It is shown if a lease cannot be revoked."""
@@ -78,7 +79,9 @@ class SecretType:
     """Whether `revoke` changes only the engine's own records, so that it runs during the hold after a takeover."""
 
 
-@renamed_fields(make="create")
+@renamed_fields(
+    make="create", is_case_blind="is_case_insensitive", alias_of_login="get_login_alias", role_of_login="get_login_role"
+)
 @dataclass(frozen=True, slots=True)
 class EngineType:
     """One type of secrets engine or auth method."""
@@ -95,11 +98,11 @@ class EngineType:
     is_auth: bool = False
     login_path: str = ""
     """If it contains `{username}`, users type their names, so aliases are case-insensitive."""
-    is_case_blind: bool = False
+    is_case_insensitive: bool = False
     """Whether the system that supplies the callers' names is case-insensitive."""
-    alias_of_login: Callable[[Request], str] | None = None
+    get_login_alias: Callable[[Request], str] | None = None
     """Returns a login's alias before authentication, which enables user lockout. "" exempts the request."""
-    role_of_login: Callable[[Any, Request], str] | None = None
+    get_login_role: Callable[[Any, Request], str] | None = None
     """Returns a login's role, in lower case as the method stores it, or "". Used by rate limit quotas."""
     renew_login: Handler | None = None
     """Called when a token of the auth method is renewed; may reject the renewal."""

@@ -18,8 +18,8 @@ intent and so avoids that revocation.
 
 The revoking node first stores its claim and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
 after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after its
-revocation. For a system that cannot time out a request by itself, set `again_seconds`: revocation runs a second time
-after that delay.
+revocation. For a system that cannot time out a request by itself, set `second_revocation_seconds`: revocation runs a
+second time after that delay.
 
 `revoke` must therefore be idempotent, and must succeed for a secret that never existed.
 

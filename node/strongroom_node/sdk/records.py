@@ -43,7 +43,7 @@ from typing import Any, Final, Generic, TypeVar
 import msgspec
 
 from strongroom_node.sdk.concurrency.pacing import pace
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
@@ -67,12 +67,13 @@ ROLES_MAX: Final = 10_000
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
+@renamed_fields(folder="prefix")
 class Records(Generic[T]):
-    """One record type under a storage prefix. A `folder` without a trailing slash is the key of a singleton record."""
+    """One record type under a storage prefix. A `prefix` without a trailing slash is the key of a singleton record."""
 
     def __init__(
         self,
-        folder: str,
+        prefix: str,
         kind: type[T] | UnionType,
         *,
         field: str = "name",
@@ -95,7 +96,7 @@ class Records(Generic[T]):
 
         At `count_max` records, the paths reject new records but still update existing ones.
         """
-        self.folder = folder
+        self.prefix = prefix
         self.decode: Callable[[bytes], T] = decode or msgspec.msgpack.Decoder(kind).decode
         self._encode = encode
         self._field = field
@@ -108,7 +109,7 @@ class Records(Generic[T]):
 
     def get(self, source: StorageView | Transaction, key: str = "") -> T | None:
         """Return the record under a key, as seen by a view or a transaction."""
-        stored_record = source.get_checked(self.folder + key, self.decode)
+        stored_record = source.get_checked(self.prefix + key, self.decode)
         return self._built_in.get(key) if stored_record is None else stored_record
 
     def put(self, tx: Transaction, key: str, before: T | None, after: T | None) -> None:
@@ -116,42 +117,42 @@ class Records(Generic[T]):
         if self._on_change is not None:
             self._on_change(tx, key, before, after)
         if after is None:
-            tx.delete(self.folder + key)
+            tx.delete(self.prefix + key)
         else:
-            tx.put(self.folder + key, self._encode(after))
+            tx.put(self.prefix + key, self._encode(after))
 
     def names(self, source: StorageView | Transaction, after: str = "", limit: int = -1) -> "list[str]":
         """Return the sorted names that follow `after`, at most `limit` of them (-1 for all)."""
         if self._name_of is None:
-            page = source.list_page(self.folder, after, limit)
+            page = source.list_page(self.prefix, after, limit)
             names = sorted({*page, *self._built_in}) if self._built_in else page
         else:
-            names = sorted(map(self._name_of, source.list_page(self.folder)))  # keys may sort differently from names
+            names = sorted(map(self._name_of, source.list_page(self.prefix)))  # keys may sort differently from names
         return names[bisect_right(names, after) :][: limit if limit > 0 else None]
 
     def all(self, source: StorageView | Transaction) -> dict[str, T]:
         """Return all records by key."""
-        records_by_key = {key: self.get(source, key) for key in (*source.list_page(self.folder), *self._built_in)}
+        records_by_key = {key: self.get(source, key) for key in (*source.list_page(self.prefix), *self._built_in)}
         return {key: record for key, record in records_by_key.items() if record is not None}
 
     async def load_all(self, view: StorageView) -> dict[str, T]:
         """Return all records by key like `all`, and let other requests run meanwhile. The result is not a snapshot."""
-        keys = (*view.list_page(self.folder), *self._built_in)
+        keys = (*view.list_page(self.prefix), *self._built_in)
         return {key: record async for key in pace(keys) if (record := self.get(view, key)) is not None}
 
     def key(self, request: Request) -> str:
         """Return the key of the record that a request names. Raises UnsupportedPath for an invalid name."""
-        return self._key(request.fields[self._field]) if self.folder.endswith("/") else ""
+        return self._key(request.fields[self._field]) if self.prefix.endswith("/") else ""
 
     def locate(self, _engine: Any, captures: Mapping[str, str]) -> str:
         """Return the storage key of the record that a URL names, for `Path.record`. Raises UnsupportedPath."""
-        return self.folder + (self._key(captures[self._field]) if self.folder.endswith("/") else "")
+        return self.prefix + (self._key(captures[self._field]) if self.prefix.endswith("/") else "")
 
     def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> "list[str]":
         """Return the stored keys that match `key` with either lowercase sigma, `key` first, or else just `key`."""
         if self._name_of is None or "%CF%8" not in key or engine.tells_case:
             return [key]
-        keys = list_stored_spellings(key, lambda start: source.list_page(self.folder, start, 1))
+        keys = list_stored_spellings(key, lambda start: source.list_page(self.prefix, start, 1))
         return [spelling for spelling in keys if self.get(source, spelling) is not None] or [key]
 
     def find(self, engine: Any, request: Request) -> T | None:
@@ -218,7 +219,7 @@ class Records(Generic[T]):
         to `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
         `works_on_hold` is as in `Path`, and is True by default unless the engine has its own `write` or `delete`.
         """
-        is_folder = self.folder.endswith("/")
+        has_names = self.prefix.endswith("/")
         update = write if decide is None else partial(self._write, decide)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
@@ -229,7 +230,7 @@ class Records(Generic[T]):
             fields=fields,
             read=read if describe is None else partial(self._read, describe),
             update=update,
-            delete=delete or (self.delete if is_folder else None),
+            delete=delete or (self.delete if has_names else None),
             exists=self.exists if has_create else None,
             response_fields=response_fields or {},
             setting=setting and describe is not None,
@@ -238,10 +239,10 @@ class Records(Generic[T]):
             works_on_hold=works_on_hold,
             help=help,
         )
-        if not is_folder:
+        if not has_names:
             return (record_path,)
         list_pattern = pattern.rpartition("/")[0]
-        prefix = (lambda _engine, _captures: self.folder) if watchable else None
+        prefix = (lambda _engine, _captures: self.prefix) if watchable else None
         return Path(
             list_pattern, fields=PAGE_FIELDS, list=list or self.list, listing=prefix, help=list_help
         ), record_path
@@ -251,7 +252,7 @@ class Records(Generic[T]):
         return None if record is None else Response(data=with_whole_seconds(describe(record)))
 
     async def _write_within_limit(self, write: Handler, engine: Any, request: Request) -> Response | None:
-        if self.find(engine, request) is None and self._view(engine).count(self.folder) >= self._count_max:
+        if self.find(engine, request) is None and self._view(engine).count(self.prefix) >= self._count_max:
             raise BadRequest(f"there are {self._count_max} already, which is the limit per mount: use another mount")
         return await write(engine, request)
 
@@ -261,7 +262,7 @@ class Records(Generic[T]):
 
     async def _rebuild_response(self, engine: Any, request: Request) -> Response | None:
         """Return the empty response of a committed write. Raises NotFound if the request did not write this record."""
-        if self._view(engine).prefix + self.folder + self.key(request) not in request.written:
+        if self._view(engine).prefix + self.prefix + self.key(request) not in request.written:
             raise NotFound
         return None
 

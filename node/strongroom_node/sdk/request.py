@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 
 if TYPE_CHECKING:
@@ -60,6 +60,7 @@ class Upload(Protocol):
         ...
 
 
+@renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody(Protocol):
     """A request body whose decoding is deferred until the caller is authenticated."""
 
@@ -71,7 +72,7 @@ class DeferredBody(Protocol):
         """Decode the body's fields. A caller without a valid token has a lower size limit. Raises RequestError."""
         ...
 
-    async def pass_on(self) -> dict[str, Any]:
+    async def read_forwarded_fields(self) -> dict[str, Any]:
         """Return the fields that must accompany the raw body when it is forwarded. Raises RequestError."""
         ...
 

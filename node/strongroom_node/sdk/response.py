@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.login import Renewal
 
 
@@ -94,6 +94,7 @@ class Stream:
 JSON: Final = "application/json"
 
 
+@renamed_members(adding="with_headers")
 class EncodedResponse(msgspec.Struct, frozen=True):
     """An encoded HTTP response, which listeners write and nodes relay unchanged.
 
@@ -106,7 +107,7 @@ class EncodedResponse(msgspec.Struct, frozen=True):
     headers: Mapping[str, str] | None = None
     pieces: ChunkedBody | None = None
 
-    def adding(self, headers: Mapping[str, str]) -> "EncodedResponse":
+    def with_headers(self, headers: Mapping[str, str]) -> "EncodedResponse":
         """Return a copy with additional headers. Existing headers take precedence."""
         return EncodedResponse(
             self.status, self.body, self.content_type, {**headers, **(self.headers or {})}, self.pieces
@@ -167,7 +168,7 @@ def build_empty_response(text: str) -> Response:
     return Response(raw=EncodedResponse(204, content_type=""), warnings=[text], headers=header)
 
 
-def plain(value: object, status: int = 200, headers: dict[str, str] | None = None) -> Response:
+def build_plain_response(value: object, status: int = 200, headers: dict[str, str] | None = None) -> Response:
     """Return plain JSON without the envelope, for third-party protocols."""
     return Response(raw=EncodedResponse(status, msgspec.json.encode(value)), headers=headers or {})
 
@@ -182,4 +183,10 @@ def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response
     return Response(data=data)
 
 
-keep_released_names(__name__, Pieces="ChunkedBody", Answer="EncodedResponse", done_with_warning="build_empty_response")
+keep_released_names(
+    __name__,
+    plain="build_plain_response",
+    Pieces="ChunkedBody",
+    Answer="EncodedResponse",
+    done_with_warning="build_empty_response",
+)

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
@@ -65,6 +66,7 @@ class SystemView(Protocol):
         Use this where a field of the body selects something that policies restrict through a path.
         """
 
+    @renamed_parameters(again_seconds="second_revocation_seconds")
     def intend(
         self,
         request: Request,
@@ -72,7 +74,7 @@ class SystemView(Protocol):
         *,
         system: str = "",
         wait_seconds: float = 0.0,
-        again_seconds: float = 0.0,
+        second_revocation_seconds: float = 0.0,
         due_seconds: float = DUE_SECONDS,
     ) -> Intent:
         """Prepare the lease of a secret that the engine is about to create for a request; see `sdk/intents.py`.

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_cidrs
@@ -44,6 +44,7 @@ A method declares those it accepts. Reads return each until its new name is set.
 """
 
 
+@renamed_members(adding="with_policies")
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The token parameters that an operator configures for one user or role."""
 
@@ -86,7 +87,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         display_policies = self.policies_as_given
         return display_policies if sanitize_policies(display_policies) == self.policies else self.policies
 
-    def adding(self, policies: Iterable[str]) -> "TokenParams":
+    def with_policies(self, policies: Iterable[str]) -> "TokenParams":
         """Return a copy with additional policies."""
         return msgspec.structs.replace(self, policies=tuple(dict.fromkeys([*policies, *self.policies])))
 

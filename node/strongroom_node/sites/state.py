@@ -186,7 +186,7 @@ class SiteStore:
 
     def read_progress(self) -> Progress:
         """Return the applied progress."""
-        return self.barrier.whole.get_checked(PROGRESS_KEY.decode(), _decode_progress) or Progress()
+        return self.barrier.root_view.get_checked(PROGRESS_KEY.decode(), _decode_progress) or Progress()
 
     def read_latest_progress(self) -> Progress:
         """Return the progress including writes in flight."""

@@ -56,7 +56,7 @@ class SecretsManager:
     """Implements `DestinationClient` for one region."""
 
     def __init__(self, settings: Mapping[str, Any], region: str, tags: dict[str, str], system: SystemView) -> None:
-        self._endpoint = aws.endpoint_url(aws.resolve_endpoint(_SERVICE, region)[0])
+        self._endpoint = aws.build_endpoint_url(aws.resolve_endpoint(_SERVICE, region)[0])
         self.url = self._endpoint if self._endpoint == f"https://{build_service_host(_SERVICE, region)}" else ""
         self.location = region
         self._settings = settings

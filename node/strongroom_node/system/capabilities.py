@@ -75,7 +75,7 @@ async def _look_up_capabilities(components: Components, acl: ACL, path: str) -> 
     spelling = components.router.find_spelling(path)
     if spelling is None:
         return acl.capabilities(path)
-    return (await components.acl_resolver.load_spelling(acl, spelling)).capabilities(spelling.one(path))
+    return (await components.acl_resolver.load_spelling(acl, spelling)).capabilities(spelling.canonicalize(path))
 
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes

@@ -156,7 +156,7 @@ def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo
     acl = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies)
     spelling = engine.components.router.find_spelling(request.path)
     if spelling is not None:
-        acl, request = acl.with_spelling(spelling), replace(request, path=spelling.one(request.path))
+        acl, request = acl.with_spelling(spelling), replace(request, path=spelling.canonicalize(request.path))
     return find_granting_depth(acl, request, needs_sudo=needs_sudo)
 
 

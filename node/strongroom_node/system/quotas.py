@@ -78,7 +78,7 @@ def has_roles(root: Components, path: str) -> bool:
     namespace_id, relative = root.descendants.locate(path)
     with root.descendants.keep_open(namespace_id) as components:
         route = components.router.find(relative) if relative else None
-    return route is not None and route.type.role_of_login is not None
+    return route is not None and route.type.get_login_role is not None
 
 
 def normalize_quota_path(root: Components, path: str) -> str:

@@ -43,7 +43,7 @@ def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
 
 async def read_entry(engine: "SystemEngine", request: Request) -> Response | None:
     """Read an entry. Binary values require `encoding=base64`."""
-    value = engine.components.barrier.whole.get(_require_accessible_path(engine, request))
+    value = engine.components.barrier.root_view.get(_require_accessible_path(engine, request))
     if value is None:
         return None
     if request.get("encoding") == "base64":
@@ -59,7 +59,7 @@ async def write_entry(engine: "SystemEngine", request: Request) -> None:
     path = _require_accessible_path(engine, request)
     text = str(request.get("value", ""))
     value = _decode_base64(text) if request.get("encoding") == "base64" else text.encode()
-    with engine.components.barrier.whole.transaction() as tx:
+    with engine.components.barrier.root_view.transaction() as tx:
         tx.put(path, value)
     await tx.commit()
 
@@ -74,7 +74,7 @@ def _decode_base64(text: str) -> bytes:
 async def delete_entry(engine: "SystemEngine", request: Request) -> None:
     """Delete one entry."""
     path = _require_accessible_path(engine, request)
-    with engine.components.barrier.whole.transaction() as tx:
+    with engine.components.barrier.root_view.transaction() as tx:
         tx.delete(path)
     await tx.commit()
 
@@ -83,7 +83,7 @@ async def list_keys(engine: "SystemEngine", request: Request) -> Response | None
     """List the keys below a prefix."""
     path = _require_accessible_path(engine, request)
     prefix = path if not path or path.endswith("/") else path + "/"
-    return listing(engine.components.barrier.whole.list_page(prefix, request.get("after", ""), 1000))
+    return listing(engine.components.barrier.root_view.list_page(prefix, request.get("after", ""), 1000))
 
 
 _QUERY = {

@@ -12,7 +12,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import EncodedResponse, Response, plain
+from strongroom_node.sdk.response import EncodedResponse, Response, build_plain_response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.telemetry.log import LEVELS, parse_level
 
@@ -60,7 +60,7 @@ async def read_seal_backend_status(engine: "SystemEngine", _request: Request) ->
     if unreachable_seconds:
         health["unhealthy_since"] = format_micros(micros(engine.components.now() - unreachable_seconds))
     backend = {"name": seal_manager.key_store.seal.kind, "configured": True, "disabled": False, **health}
-    return plain({**health, "backends": [backend], "fully_wrapped": True})
+    return build_plain_response({**health, "backends": [backend], "fully_wrapped": True})
 
 
 async def read_host_info(_engine: "SystemEngine", _request: Request) -> Response:

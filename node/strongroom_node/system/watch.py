@@ -16,7 +16,7 @@ from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, pace
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
-from strongroom_node.sdk.internal.envelope import envelope
+from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
@@ -111,7 +111,7 @@ def _group_by_namespace(
 
 
 def _encode_response(request_id: str, result: Result) -> bytes:
-    return msgspec.json.encode(envelope(request_id, Response(data=result)))
+    return msgspec.json.encode(build_envelope_dict(request_id, Response(data=result)))
 
 
 async def _load_acls(components: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
@@ -213,7 +213,9 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
     if declaration is None or not (declaration.unauthenticated and declaration.record):
         if spelling is not None and acl.list_slow_spellings(spelling):
             raise PolicyNotCompiled
-        rules, canonical = (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.one(path))
+        rules, canonical = (
+            (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.canonicalize(path))
+        )
         decision = rules.check(operation, canonical, fields={} if declaration is None else declaration.fields)
         if not decision.allowed or (declaration is not None and declaration.sudo and not decision.sudo):
             return _DENIED, 0

@@ -36,8 +36,8 @@ class Barrier:
     """The encryption layer between plaintext above and ciphertext below. It is sealed while it has no keyring.
 
     `keys` holds the keys in memory; `keyring` manages the stored keyring. `clock` returns Unix time and is used only to
-    timestamp key terms. `all_read` reports whether every node that shares the store can read a record format. Use the
-    barrier only on the event loop's thread.
+    timestamp key terms. `is_format_readable` reports whether every node that shares the store can read a record format.
+    Use the barrier only on the event loop's thread.
     """
 
     def __init__(
@@ -45,19 +45,19 @@ class Barrier:
         backend: Backend,
         log: WriteLog,
         clock: Callable[[], float] = time.time,
-        all_read: Callable[[int], bool] = lambda _number: True,
+        is_format_readable: Callable[[int], bool] = lambda _number: True,
     ) -> None:
         self.backend = backend
-        self.cluster_reads = all_read
+        self.cluster_reads = is_format_readable
         self.checked = RecordCache()
         self.in_flight = Overlay()
-        self.whole = StorageView(self, "")
+        self.root_view = StorageView(self, "")
         self.is_sealed = True
         self._format_checks: list[Callable[[int], bool]] = []
         self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYS_CLASS))
         self.fence = WriteFence()
-        self.keyring = StoredKeyring(backend, log, self.keys, clock, all_read, self.fence)
+        self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
         self._transactions = 0
@@ -70,7 +70,7 @@ class Barrier:
         """Add readers of the records outside the cluster. The function returns whether they all read a format."""
         self._format_checks.append(reads_format)
 
-    def all_read(self, number: int) -> bool:
+    def is_format_readable(self, number: int) -> bool:
         """Return whether every node of the cluster, and every reader outside it, can read a record format."""
         return self.cluster_reads(number) and all(reads_format(number) for reads_format in self._format_checks)
 

@@ -43,7 +43,7 @@ class StoredKeyring:
         log: WriteLog,
         keys: BarrierKeys,
         clock: Callable[[], float],
-        all_read: Callable[[int], bool],
+        is_format_readable: Callable[[int], bool],
         fence: WriteFence,
     ) -> None:
         self._fence = fence
@@ -51,7 +51,7 @@ class StoredKeyring:
         self._log = log
         self._keys = keys
         self._clock = clock
-        self._all_read = all_read
+        self._is_format_readable = is_format_readable
         self._lock = asyncio.Lock()
 
     @property
@@ -118,7 +118,11 @@ class StoredKeyring:
             keyring = keys.require_keyring().with_counts(keys.get_encryption_counts())
             if self._fence.prefixes is None:
                 keyring = keyring.with_new_term(random_bytes(KEY_BYTES), self._clock())
-            record = None if self._all_read(KEY_TRANSFER_FORMAT) else build_successor_record(keys.by_term, root_key)
+            record = (
+                None
+                if self._is_format_readable(KEY_TRANSFER_FORMAT)
+                else build_successor_record(keys.by_term, root_key)
+            )
             keys.expect_root_key(root_key)
             await self._store_keyring(
                 keyring,

@@ -28,26 +28,26 @@ async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
     """Retry until the server has noticed that the sessions of stopped nodes are closed."""
     leader = await harness.leader()
     async with asyncio.timeout(20):
-        while not leader.barrier.all_read(LATEST_FORMAT + 1):
+        while not leader.barrier.is_format_readable(LATEST_FORMAT + 1):
             await leader.log.upgrade_format(node_ids)
 
 
 async def test_format_is_raised_once_every_node_supports_it(isolated_harness: DatabaseHarness, monkeypatch):
     harness = isolated_harness
     old = await harness.start("old", campaigns=False)
-    assert old.barrier.all_read(LATEST_FORMAT)
+    assert old.barrier.is_format_readable(LATEST_FORMAT)
     assert old.log.members.format == LATEST_FORMAT
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
     new = await harness.start("new")
     await harness.leader()
     await new.log.upgrade_format(["new"])
-    assert not new.barrier.all_read(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
+    assert not new.barrier.is_format_readable(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
     await harness.stop("old")
     await new.log.upgrade_format(["new", "old"])
-    assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
+    assert not new.barrier.is_format_readable(LATEST_FORMAT + 1), "a stopped node may return as the older version"
     upgraded = await harness.start("old", campaigns=False)
     await upgrade_format(harness, ["new", "old"])
-    await wait_until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
+    await wait_until(lambda: upgraded.barrier.is_format_readable(LATEST_FORMAT + 1))
     await harness.close()
     monkeypatch.undo()
     with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT + 1}"):

@@ -78,7 +78,7 @@ class Operator:
 
     async def change(self) -> str:
         """Make one change, every tenth time a disruptive one, and return its name."""
-        step = next(self.upheavals) if self.done.total() % 10 == 9 else self.one(self.changes)
+        step = next(self.upheavals) if self.done.total() % 10 == 9 else self.canonicalize(self.changes)
         with suppress(RequestError):
             await step()
             self.done[step.__name__] += 1
@@ -87,7 +87,7 @@ class Operator:
     def some(self, choices=NAMES):
         return self.random.sample(choices, self.random.randint(0, len(choices)))
 
-    def one(self, choices=NAMES):
+    def canonicalize(self, choices=NAMES):
         return self.random.choice(choices)
 
     async def request(self, operation, path, /, **data):
@@ -96,27 +96,37 @@ class Operator:
     # --- secrets
 
     async def write(self) -> None:
-        value = {"value": self.random.random(), "ttl": self.one(("1h", "2h"))}
+        value = {"value": self.random.random(), "ttl": self.canonicalize(("1h", "2h"))}
         if self.random.random() < 0.7:
-            await self.request("update", f"kv/data/{self.one()}", data=value)
+            await self.request("update", f"kv/data/{self.canonicalize()}", data=value)
         else:
-            await self.request("update", f"plain/{self.one()}", **value)
+            await self.request("update", f"plain/{self.canonicalize()}", **value)
 
     async def version(self) -> None:
-        await self.request("update", f"kv/{self.one(('delete', 'undelete', 'destroy'))}/{self.one()}", versions=[1, 2])
-        await self.request(self.one(("delete", "read")), f"kv/{self.one(('data', 'metadata'))}/{self.one()}")
+        await self.request(
+            "update",
+            f"kv/{self.canonicalize(('delete', 'undelete', 'destroy'))}/{self.canonicalize()}",
+            versions=[1, 2],
+        )
+        await self.request(
+            self.canonicalize(("delete", "read")), f"kv/{self.canonicalize(('data', 'metadata'))}/{self.canonicalize()}"
+        )
 
     async def settle(self) -> None:
         await self.request(
-            "update", f"transit/keys/a/{self.one(('rotate', 'config'))}", deletion_allowed=self.one((True, False))
+            "update",
+            f"transit/keys/a/{self.canonicalize(('rotate', 'config'))}",
+            deletion_allowed=self.canonicalize((True, False)),
         )
-        ends, notes = self.one(("0s", "40s")), {"note": self.one()}
-        await self.request("update", f"kv/metadata/{self.one()}", delete_version_after=ends, custom_metadata=notes)
+        ends, notes = self.canonicalize(("0s", "40s")), {"note": self.canonicalize()}
+        await self.request(
+            "update", f"kv/metadata/{self.canonicalize()}", delete_version_after=ends, custom_metadata=notes
+        )
 
     # --- callers
 
     async def policy(self) -> None:
-        name = self.one()
+        name = self.canonicalize()
         if self.random.random() < 0.1:
             await self.request("delete", f"sys/policies/acl/{name}")
         ends = datetime.fromtimestamp(self.clock() + 50, UTC).isoformat()
@@ -125,39 +135,45 @@ class Operator:
 
     async def token(self) -> None:
         """Create a token that may belong to an entity, and may expire."""
-        entity = await self.request("read", f"identity/entity/name/{self.one()}")
+        entity = await self.request("read", f"identity/entity/name/{self.canonicalize()}")
         draft = TokenEntry(
             key="",
             policies=tuple(self.some()),
             path="auth/token/create",
             creation_time=self.clock(),
-            creation_ttl=self.one((0.0, 60.0, 600.0)),
-            entity_id=self.one(("", entity.data["id"])),
-            type=self.one(("service", "service", "batch")),
-            bound_cidrs=self.one(((), (), ("10.0.0.0/8",))),
+            creation_ttl=self.canonicalize((0.0, 60.0, 600.0)),
+            entity_id=self.canonicalize(("", entity.data["id"])),
+            type=self.canonicalize(("service", "service", "batch")),
+            bound_cidrs=self.canonicalize(((), (), ("10.0.0.0/8",))),
         )
         token_id, _ = await self.node.core.components.tokens.create(draft)
         self.tokens = [*self.tokens[-7:], token_id]
 
     async def end(self) -> None:
-        await self.request("update", "auth/token/revoke", token=self.one(self.tokens))
+        await self.request("update", "auth/token/revoke", token=self.canonicalize(self.tokens))
 
     async def entity(self) -> None:
-        name = self.one()
+        name = self.canonicalize()
         if self.random.random() < 0.1:
             await self.request("delete", f"identity/entity/name/{name}")
-        fields = {"policies": self.some(), "metadata": {"team": self.one()}, "disabled": self.random.random() < 0.2}
+        fields = {
+            "policies": self.some(),
+            "metadata": {"team": self.canonicalize()},
+            "disabled": self.random.random() < 0.2,
+        }
         await self.request("update", f"identity/entity/name/{name}", **fields)
 
     async def group(self) -> None:
-        name = self.one()
+        name = self.canonicalize()
         if self.random.random() < 0.1:
             await self.request("delete", f"identity/group/name/{name}")
-        await self.request("update", f"identity/group/name/{name}", policies=self.some(), metadata={"team": self.one()})
+        await self.request(
+            "update", f"identity/group/name/{name}", policies=self.some(), metadata={"team": self.canonicalize()}
+        )
 
     async def member(self) -> None:
         ids = [(await self.request("read", f"identity/entity/name/{name}")).data["id"] for name in self.some()]
-        await self.request("update", f"identity/group/name/{self.one()}", member_entity_ids=ids)
+        await self.request("update", f"identity/group/name/{self.canonicalize()}", member_entity_ids=ids)
 
     # --- the cluster
 
@@ -171,8 +187,10 @@ class Operator:
             await self.request("update", "sys/mounts/plain", type="kv")
 
     async def tune(self) -> None:
-        options = self.one(({}, {}, {"options": {"version": "2"}}))
-        await self.request("update", "sys/mounts/plain/tune", default_lease_ttl=self.one(("1h", "2h")), **options)
+        options = self.canonicalize(({}, {}, {"options": {"version": "2"}}))
+        await self.request(
+            "update", "sys/mounts/plain/tune", default_lease_ttl=self.canonicalize(("1h", "2h")), **options
+        )
 
     async def wait(self) -> None:
         self.clock.advance(self.random.randint(1, 60))
@@ -230,7 +248,7 @@ async def compare_responses(operator, count):
         steps.append(await operator.change())
         fresh = await Onlooker(core, Mapped(store.shared_backend)).start()
         for token, request in product(operator.tokens, operator.random.sample(REQUESTS, 5)):
-            caller = token, operator.one(ADDRESSES)
+            caller = token, operator.canonicalize(ADDRESSES)
             expected = await answer_of(fresh.dispatcher, *request, *caller)
             for name, dispatcher in long_lived.items():
                 assert await answer_of(dispatcher, *request, *caller) == expected, (name, request, steps)

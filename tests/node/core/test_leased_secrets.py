@@ -30,7 +30,7 @@ async def rotating(node):
     async def renew(engine, request):
         return Response(secret=Secret("creds", ttl=100))
 
-    async def prolong(engine, request, expire_time):
+    async def extend_expiry(engine, request, expire_time):
         log["ends"].append(expire_time)
 
     async def revoke(engine, request):
@@ -50,7 +50,7 @@ async def rotating(node):
         summary="",
         create=Engine,
         paths=(Path("creds", read=issue), Path("roles", update=schedule)),
-        secrets=(SecretType("creds", revoke, renew, prolong=prolong),),
+        secrets=(SecretType("creds", revoke, renew, extend_expiry=extend_expiry),),
         tasks=(TaskType("rotate", rotate),),
     )
     node.core.components.plugins.register(kind)

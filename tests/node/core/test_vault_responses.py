@@ -5,7 +5,7 @@ import pytest
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
-from strongroom_node.sdk.internal.envelope import envelope
+from strongroom_node.sdk.internal.envelope import build_envelope_dict
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ async def test_invalid_token_and_missing_permission_have_distinct_messages(node)
 
 @pytest.mark.parametrize(("path", "mount_type"), [("secret/config", "kv"), ("sys/mounts", "system")])
 async def test_the_envelope_names_the_mount_type(node, path, mount_type):
-    assert envelope("id", await node.request("read", path))["mount_type"] == mount_type
+    assert build_envelope_dict("id", await node.request("read", path))["mount_type"] == mount_type
 
 
 async def test_the_token_mount_has_an_auth_accessor(node):

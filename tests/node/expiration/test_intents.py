@@ -93,7 +93,7 @@ async def test_intent_cannot_settle_once_its_revocation_has_started(harness, own
 
 
 async def test_possibly_premature_revocation_runs_twice(harness, owner):
-    intent = harness.intend(owner, pending_creation=PendingCreation(again_seconds=600.0))
+    intent = harness.intend(owner, pending_creation=PendingCreation(second_revocation_seconds=600.0))
     await intent.begin()
     harness.clock.advance(61)
     await revoke_all_due(harness.worker)

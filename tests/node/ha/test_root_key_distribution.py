@@ -40,7 +40,9 @@ def build_store(voters, replies):
 
     members = SimpleNamespace(voters=set(voters), addresses={name: f"{name}:8201" for name in voters + "xy"})
     return SimpleNamespace(
-        barrier=SimpleNamespace(keys=SimpleNamespace(export_root_key=lambda *_: b"key"), all_read=lambda _: True),
+        barrier=SimpleNamespace(
+            keys=SimpleNamespace(export_root_key=lambda *_: b"key"), is_format_readable=lambda _: True
+        ),
         log=SimpleNamespace(members=members),
         settings=SimpleNamespace(node_id="a"),
         peer_connections=SimpleNamespace(forward=forward),

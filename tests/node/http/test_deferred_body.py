@@ -34,7 +34,7 @@ async def test_checking_a_large_body_yields_to_the_event_loop():
             await asyncio.sleep(0)
 
     counter_task = asyncio.ensure_future(count())
-    await DeferredBody(LARGE * 16, "", JSONLimits()).pass_on()
+    await DeferredBody(LARGE * 16, "", JSONLimits()).read_forwarded_fields()
     is_done = True
     await counter_task
     assert loop_iterations > 3
@@ -42,14 +42,14 @@ async def test_checking_a_large_body_yields_to_the_event_loop():
 
 async def test_forwarding_decodes_only_bodies_that_are_not_plain_json_objects():
     """The receiving node decodes a JSON object. This node decodes any other body that has fields."""
-    assert await DeferredBody(b'{"a":1}', "", JSONLimits()).pass_on() == {}
-    assert await DeferredBody(b"a=1", FORM, JSONLimits()).pass_on() == {"a": "1"}
-    assert await DeferredBody(b" " * 70 + b'{"a":1}', "", JSONLimits()).pass_on() == {"a": 1}
+    assert await DeferredBody(b'{"a":1}', "", JSONLimits()).read_forwarded_fields() == {}
+    assert await DeferredBody(b"a=1", FORM, JSONLimits()).read_forwarded_fields() == {"a": "1"}
+    assert await DeferredBody(b" " * 70 + b'{"a":1}', "", JSONLimits()).read_forwarded_fields() == {"a": 1}
     assert await defer_forwarded_body(b'{"a":[1,2]}').read(is_known=True) == {"a": [1, 2]}
-    assert await DeferredBody(b"0\x03", "application/ocsp-request", JSONLimits()).pass_on() == {}
+    assert await DeferredBody(b"0\x03", "application/ocsp-request", JSONLimits()).read_forwarded_fields() == {}
     for invalid in (b"[1]", b'{"a":[[1]]}'):
         with pytest.raises(BadRequest):
-            await DeferredBody(invalid, "", JSONLimits(depth=2)).pass_on()
+            await DeferredBody(invalid, "", JSONLimits(depth=2)).read_forwarded_fields()
 
 
 NUMBERS = b'{"a":[' + b",".join([b"9" * 400] * 500) + b"]}"

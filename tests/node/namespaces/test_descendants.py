@@ -57,7 +57,7 @@ async def test_a_ninth_level_is_rejected(node):
 
 
 async def test_no_namespace_is_created_while_an_older_node_is_a_member(node):
-    node.core.store.barrier.all_read = lambda number: number <= 2
+    node.core.store.barrier.is_format_readable = lambda number: number <= 2
     before = list_keys(node)
     assert "upgrade or remove the older nodes" in (await node.expect_error("update", "sys/namespaces/d")).messages[0]
     assert list_keys(node) == before

@@ -101,7 +101,7 @@ def dump_outside(node, namespace_id: str) -> dict[bytes, bytes]:
     shared = ("namespaces/changed/", "namespaces/name/root/a", "core/wrapping-key", "core/usage-began")
     keys = [
         key.encode()
-        for key in barrier.whole.walk("")
+        for key in barrier.root_view.walk("")
         if not key.startswith(shared) and not COUNTERS.match(key) and not any(each in key for each in inside)
     ]
     return {key: barrier.backend.get(key) for key in keys}

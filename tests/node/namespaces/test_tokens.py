@@ -88,7 +88,7 @@ async def test_a_token_has_one_cubbyhole_in_each_namespace(node):
 
 async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_namespaces(node):
     token = await create_token(node, "a/c/", type="batch")
-    with node.core.store.barrier.whole.transaction() as tx:
+    with node.core.store.barrier.root_view.transaction() as tx:
         for key, value in node.core.components.tokens.build_rotation_records().items():
             tx.put(key, value)
     await tx.commit()

@@ -12,7 +12,7 @@ from strongroom_node.policy.template import (
     check_template,
     render_template,
 )
-from strongroom_node.sdk.names.validation import PATH_MARKS
+from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.sdk.request import Operation
 
 ANN = IdentityContext(
@@ -51,14 +51,14 @@ ANN = IdentityContext(
 )
 def test_selector_renders_its_value_or_fails(selector, value):
     path = "x/{{" + selector + "}}/y"
-    assert render_template(path, ANN, PATH_MARKS) == (None if value is None else f"x/{value}/y")
-    assert render_template(path, None, PATH_MARKS) is None
+    assert render_template(path, ANN, PATH_METACHARACTERS) == (None if value is None else f"x/{value}/y")
+    assert render_template(path, None, PATH_METACHARACTERS) is None
 
 
 @pytest.mark.integration
 @given(st.text(max_size=12))
 def test_a_name_never_widens_a_path(name):
-    filled = render_template("kv/{{identity.entity.name}}/*", IdentityContext("e", name), PATH_MARKS)
+    filled = render_template("kv/{{identity.entity.name}}/*", IdentityContext("e", name), PATH_METACHARACTERS)
     if filled is not None:
         assert filled == f"kv/{name}/*"
         assert name

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.api import Engine, EngineType, Path, Text
+from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
 
 FIELDS = {"name": Text("The name.")}
@@ -88,6 +88,24 @@ def test_released_field_works_as_keyword_and_attribute_and_warns_at_the_caller(c
     ) as by_attribute:
         assert getattr(current, name) is value
     assert [warning.filename for warning in (*by_keyword, *by_attribute)] == [__file__, __file__]
+
+
+def test_released_method_calls_its_successor_and_warns_at_the_caller():
+    with pytest.warns(DeprecationWarning, match="TokenParams.adding is deprecated: use with_policies$") as caught:
+        assert TokenParams().adding(policies=["web"]).policies == ("web",)
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+def test_records_accept_and_offer_their_prefix_under_the_released_name():
+    with pytest.warns(DeprecationWarning, match="use prefix$"):
+        assert Records(folder="role/", kind=TokenParams).folder == "role/"
+
+
+def test_function_that_moved_to_the_client_accepts_its_released_keyword():
+    with pytest.warns(DeprecationWarning, match="use strongroom_client.common.pem_files.diagnose_pem$"):
+        fault_in = run_import("from strongroom_node.sdk.pem_files import fault_in")["fault_in"]
+    with pytest.warns(DeprecationWarning, match="use pem_type$"):
+        assert fault_in(b"", "ca.pem", wanted="CERTIFICATE").startswith("ca.pem")
 
 
 def test_renamed_field_keeps_its_position():

@@ -12,7 +12,7 @@ from strongroom_node.seals.transit.client import TransitResponse
 @pytest.mark.parametrize(
     "holder",
     [
-        CeremonyRequest("POST", {"key": "hidden"}, is_entitled=False),
+        CeremonyRequest("POST", {"key": "hidden"}, is_authorized=False),
         Block("PRIVATE KEY", b"hidden"),
         ServiceUser("ann", "127.0.0.1", "hidden"),
         DuoSettings(secret_key="hidden", integration_key="hidden", api_hostname="duo.example"),

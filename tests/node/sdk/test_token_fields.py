@@ -78,7 +78,7 @@ def test_policy_list_is_returned_as_written():
 
 
 def test_auth_method_can_add_policies():
-    params = parse(token_policies="a,b", token_period=60).adding(["c", "a"])
+    params = parse(token_policies="a,b", token_period=60).with_policies(["c", "a"])
     assert (params.policies, params.period) == (("c", "a", "b"), 60)
 
 

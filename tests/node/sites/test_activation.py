@@ -106,10 +106,10 @@ async def test_a_secondary_on_an_older_format_holds_back_the_primary(pair, monke
     monkeypatch.setattr(SiteContext, "cluster_format", 3)
     await pair.link()
     monkeypatch.setattr(pair.east.store.barrier, "cluster_reads", lambda number: number <= 4)
-    view = pair.east.store.barrier.whole
-    assert (view.all_read(3), view.all_read(4)) == (True, False)
+    view = pair.east.store.barrier.root_view
+    assert (view.is_format_readable(3), view.is_format_readable(4)) == (True, False)
     monkeypatch.setattr(SiteContext, "cluster_format", 4)
-    await pair.until(lambda: view.all_read(4))
+    await pair.until(lambda: view.is_format_readable(4))
 
 
 @pytest.mark.parametrize(("path", "contents"), [("sys/namespaces/own", "namespaces"), ("identity/entity", "entities")])

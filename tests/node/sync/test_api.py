@@ -181,7 +181,7 @@ async def test_everything_is_sent_again_after_a_restore(sync, node, store, prefi
 
 
 async def test_sync_waits_until_all_nodes_are_upgraded(node, monkeypatch):
-    monkeypatch.setattr(node.core.store.barrier, "all_read", lambda number: number < 3)
+    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 3)
     with pytest.raises(BadRequest, match="upgraded"):
         await node.request("update", f"{BASE}/aws-sm/x", **KEYS)
 

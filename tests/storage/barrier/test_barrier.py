@@ -226,15 +226,15 @@ async def test_transactions_wait_for_the_last_write_that_was_in_flight_during_se
     await first
     await asyncio.sleep(0)
     with pytest.raises(LogBusy):
-        vault.barrier.whole.transaction()
+        vault.barrier.root_view.transaction()
 
 
 async def test_format_is_readable_only_if_the_cluster_and_every_other_reader_read_it(vault: Any) -> None:
     vault.barrier.add_format_check(lambda number: number <= 3)
     vault.barrier.add_format_check(lambda number: number <= 2)
-    assert [vault.barrier.all_read(number) for number in (2, 3)] == [True, False]
+    assert [vault.barrier.is_format_readable(number) for number in (2, 3)] == [True, False]
     vault.has_older_nodes = True
-    assert not vault.barrier.all_read(2)
+    assert not vault.barrier.is_format_readable(2)
 
 
 async def test_seal_wipes_the_root_key_the_term_keys_and_pending_root_keys(vault: Any) -> None:

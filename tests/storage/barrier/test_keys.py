@@ -184,4 +184,4 @@ async def test_old_keys_decrypt_nothing_after_a_store_with_another_root_key_is_i
     with pytest.raises(RootKeyInvalid):
         vault.barrier.on_store_replaced()
     with pytest.raises(NotActive):
-        vault.barrier.whole.get("k")
+        vault.barrier.root_view.get("k")

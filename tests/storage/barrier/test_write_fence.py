@@ -13,7 +13,7 @@ async def test_transaction_is_rejected_if_any_of_its_keys_is_outside_the_fence(v
     before = vault.records()
 
     async def write_both() -> None:
-        with vault.barrier.whole.transaction() as tx:
+        with vault.barrier.root_view.transaction() as tx:
             tx.put("local/b", b"2")
             tx.put("shared/b", b"2")
         await tx.commit()

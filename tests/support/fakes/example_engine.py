@@ -79,7 +79,7 @@ class ExampleEngine(Engine):
         if config is None:
             raise BadRequest("config is missing")
         message = msgspec.json.encode({"key": config.key, "do": do, **account}) + b"\n"
-        with self.system.connection().asking(do):
+        with self.system.connection().track_call(do):
             async with asyncio.timeout(RESPONSE_TIMEOUT_SECONDS), self._lock:
                 error = (await self._exchange(config, message)).error
             if error == "wrong key":
@@ -139,7 +139,7 @@ async def _create_account(engine: ExampleEngine, request: Request) -> Response |
     engine.system.connection().require()
     username, password = f"v-{random_base62(20)}", random_base62(32)
     secret = Secret(ACCOUNT.name, ttl=role.ttl, renewable=False, internal={"username": username})
-    intent = engine.system.intend(request, secret, wait_seconds=RESPONSE_TIMEOUT_SECONDS, again_seconds=60)
+    intent = engine.system.intend(request, secret, wait_seconds=RESPONSE_TIMEOUT_SECONDS, second_revocation_seconds=60)
     async with Creation(intent) as creation:
         await creation.send(lambda: engine.send_command("add", name=username, password=password, group=role.group))
     return await intent.settle({"username": username, "password": password})

@@ -44,7 +44,7 @@ async def run_due_work(node, seconds: float = 0.0) -> None:
 
 def list_keys(node, prefix: str = "") -> list[str]:
     """Return the store's keys below a prefix."""
-    return node.core.store.barrier.whole.walk(prefix)
+    return node.core.store.barrier.root_view.walk(prefix)
 
 
 def with_small_cache(folder: pathlib.Path) -> pathlib.Path:

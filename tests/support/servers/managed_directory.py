@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from support.servers.slapd import ADMIN, ADMIN_PASSWORD, BASE, Directory
 
 from strongroom_node.sdk.ldap import filters
-from strongroom_node.sdk.ldap.ber import OCTETS, boolean, element
+from strongroom_node.sdk.ldap.ber import OCTETS, encode_boolean, encode_element
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Search
 
 MANAGER_PASSWORD = "vault-pw"
@@ -88,5 +88,11 @@ async def create_managed_tree(slapd: Directory) -> ManagedTree:
 async def move_entry(connection: Connection, dn: str, new_dn: str) -> None:
     """Rename or move an entry with the Modify DN operation (RFC 4511, section 4.9)."""
     rdn, _, parent = new_dn.encode().partition(b",")
-    request = element(0x6C, element(OCTETS, dn.encode()), element(OCTETS, rdn), boolean(True), element(0x80, parent))
+    request = encode_element(
+        0x6C,
+        encode_element(OCTETS, dn.encode()),
+        encode_element(OCTETS, rdn),
+        encode_boolean(True),
+        encode_element(0x80, parent),
+    )
     await connection._send_and_confirm(request, 0x6D)

@@ -214,8 +214,8 @@ async def _check_named(mounted, path, example):
     assert await names(after=everything[1], limit=1) == everything[2:3]
     assert await names(after=everything[-1]) == []
 
-    is_case_blind = path.all_fields[field].fold is not Field.fold
-    assert await is_there(first.upper()) is (is_case_blind or first.upper() == first)
+    is_case_insensitive = path.all_fields[field].fold is not Field.fold
+    assert await is_there(first.upper()) is (is_case_insensitive or first.upper() == first)
     for name in ("..", ".", "a/", " ", "a\0"):
         try:
             assert not await is_there(name)
@@ -223,7 +223,7 @@ async def _check_named(mounted, path, example):
             with pytest.raises(type(refused)):
                 await mounted.request("update", at(name), example)
 
-    await mounted.request("delete", at(first.upper() if is_case_blind else first))
+    await mounted.request("delete", at(first.upper() if is_case_insensitive else first))
     assert not await is_there(first)
     assert await names() == [name for name in everything if name != first]
 

@@ -44,7 +44,7 @@ def things(core):
         for named in core.components.router.get_route(mount).names.values():
             if not named.path.unauthenticated:
                 marks = dict.fromkeys(named.path.captures, "x") | {named.field: "<name>"}
-                before, after = (mount.path + named.written(marks)).split("<name>")
+                before, after = (mount.path + named.build_path(marks)).split("<name>")
                 named_paths.append(Thing(named, before, after, f"{{{named.field}}}" not in named.path.pattern))
     return named_paths
 

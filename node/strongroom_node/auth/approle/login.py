@@ -66,7 +66,7 @@ def _build_login_response(name: str, role: Role, secret: SecretID | None, reques
             # A secret ID's metadata goes only to the token, because all secret IDs of a role share one alias.
             metadata=metadata if secret is None else {**secret.metadata, **metadata},
             token=token,
-            records=(ROLES.folder + name,),
+            records=(ROLES.prefix + name,),
         )
     )
 

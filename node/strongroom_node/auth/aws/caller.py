@@ -14,7 +14,7 @@ import msgspec
 
 from strongroom_client.common.aws_signature import ALGORITHM, FORM
 from strongroom_node.auth.aws.engine import ClientConfig
-from strongroom_node.sdk.cloud.aws.client import endpoint_url
+from strongroom_node.sdk.cloud.aws.client import build_endpoint_url
 from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
@@ -136,7 +136,7 @@ def _check_server_id(headers: dict[str, str], signed: list[str], expected: str) 
 def _select_sts_endpoint(client: ClientConfig, region: str) -> str:
     """Return the STS endpoint. The caller can choose only the region, and only if the operator allows that."""
     if client.sts_endpoint:
-        return endpoint_url(client.sts_endpoint)
+        return build_endpoint_url(client.sts_endpoint)
     if client.use_sts_region_from_client:
         return f"https://{build_service_host('sts', region)}"
     return STS

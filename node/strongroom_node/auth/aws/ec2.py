@@ -129,7 +129,7 @@ def _build_login(
             "max_ttl": tag.max_ttl,
         },
         token=token if tag.policies is None else msgspec.structs.replace(token, policies=tag.policies),
-        records=(ROLES.folder + name.lower(),),
+        records=(ROLES.prefix + name.lower(),),
     )
 
 

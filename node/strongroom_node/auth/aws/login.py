@@ -72,7 +72,7 @@ async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
             metadata=metadata,
             internal={"role": name, "arn": arn, "user_id": user_id},
             token=role.token,
-            records=(ROLES.folder + name.lower(),),
+            records=(ROLES.prefix + name.lower(),),
         )
     )
 

@@ -15,7 +15,7 @@ ENGINE = EngineType(
     tear_down=root_rotation.tear_down,
     is_auth=True,
     login_path="login",
-    role_of_login=login.resolve_login_role,
+    get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     help="A caller presents an access token of the configured tenant. Roles bind its principal, groups and resource.",
 )

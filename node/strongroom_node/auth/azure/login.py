@@ -64,7 +64,7 @@ def _build_login(role_name: str, role: Role, claims: IdentityClaims, verified: N
         groups=[group for group in claims.groups if group],
         internal={"role": role_name},
         token=role.token,
-        records=(CONFIG.folder, ROLES.folder + role_name.lower()),
+        records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),
     )
 
 

@@ -53,7 +53,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
             metadata=metadata,
             internal={PUBLIC_KEY: hash_public_key(leaf)},
             token=role.token,
-            records=(ROLES.folder + match.name, REVOKED),
+            records=(ROLES.prefix + match.name, REVOKED),
         )
     )
 

@@ -15,7 +15,7 @@ ENGINE = EngineType(
     tear_down=root_rotation.tear_down,
     is_auth=True,
     login_path="login",
-    role_of_login=login.resolve_login_role,
+    get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     help="The caller presents a JWT that its service account signed (roles of type iam), or the identity token of "
     "its instance (type gce). The method then looks up the account or instance in GCP.",

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *maps.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
-    is_case_blind=True,
+    is_case_insensitive=True,
     renew_login=login.renew,
     help="Policies are mapped from the member's teams and username.",
 )

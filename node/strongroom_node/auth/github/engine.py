@@ -59,7 +59,7 @@ class GitHubEngine(Engine):
         """Return the map entries that apply to this user and these teams, by storage key."""
         names = [(TEAMS, name) for name in (DEFAULT_KEY, *teams)] + [(USERS, name) for name in (DEFAULT_KEY, user)]
         mappings_by_key = {
-            records.folder + name.lower(): records.get(self.view, name.lower())
+            records.prefix + name.lower(): records.get(self.view, name.lower())
             for records, name in names
             if is_valid_map_key(name)
         }

@@ -58,8 +58,8 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
         display_name=caller.login,
         metadata={"username": caller.login, "org": organization.login},
         internal={"token": token},
-        token=config.token.adding(collect_policies(mappings.values())),
-        records=(CONFIG.folder, *mappings),
+        token=config.token.with_policies(collect_policies(mappings.values())),
+        records=(CONFIG.prefix, *mappings),
     )
 
 

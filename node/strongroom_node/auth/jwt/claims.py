@@ -134,7 +134,7 @@ def build_login(claims: Claims, name: str, role: Role, provider: str = "") -> Lo
         display_name=user,
         metadata=metadata,
         token=role.token,
-        records=(CONFIG.folder, ROLES.folder + name),
+        records=(CONFIG.prefix, ROLES.prefix + name),
     )
 
 

@@ -16,7 +16,7 @@ from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.web import INSIDE, WebFailed
+from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebFailed
 from strongroom_storage.crypto.entropy import random_bytes
 
 SOURCES: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
@@ -140,7 +140,7 @@ async def _check_key_set(config: Config) -> None:
         raise BadRequest("could not parse CA PEM value successfully") from error
     except WebFailed as error:
         _log.warning("configuration rejected: cannot fetch the provider's keys", kind=kind, reason=str(error))
-        explanation = _INTERNAL_JWKS_HINT if str(error) == INSIDE else ""
+        explanation = _INTERNAL_JWKS_HINT if str(error) == INTERNAL_ADDRESS_MESSAGE else ""
         raise BadRequest(f"error checking {kind} URL{explanation}") from error
 
 

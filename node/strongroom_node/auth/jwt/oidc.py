@@ -23,7 +23,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sdk.web import WebFailed
-from strongroom_node.sdk.web.redirects import is_redirect
+from strongroom_node.sdk.web.redirects import matches_redirect_uri
 
 FAILED: Final = "Vault login failed."
 UNVERIFIED: Final = "Token verification failed."
@@ -44,7 +44,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
     if role.role_type != "oidc" or not any(
-        is_redirect(allowed_uri, redirect_uri) for allowed_uri in role.allowed_redirect_uris
+        matches_redirect_uri(allowed_uri, redirect_uri) for allowed_uri in role.allowed_redirect_uris
     ):
         _log.warning("oidc login rejected: invalid role or redirect_uri", role=name, mount=engine.mount.path)
         return Response(data={"auth_url": ""})

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
-    role_of_login=login.resolve_login_role,
+    get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",
 )

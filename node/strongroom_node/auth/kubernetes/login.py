@@ -87,7 +87,7 @@ def _build_login(role_name: str, role: Role, account: ServiceAccount, token: str
         metadata={**metadata, "role": role_name},
         internal={"role": role_name, _TOKEN: token},  # a renewal verifies the account with it
         token=role.token,
-        records=(CONFIG.folder, ROLES.folder + role_name.lower()),
+        records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),
     )
 
 

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *rotation.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
-    alias_of_login=login.resolve_login_alias,
+    get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,
     help="The directory verifies passwords and provides groups. Policies are mapped to groups and users in this mount.",
 )

@@ -74,7 +74,7 @@ class LDAPEngine(Engine):
         """Return the mappings of a user or group by storage key. The name may be any that a directory allows."""
         key = encode_key_segment(name)
         keys = records.keys(self, self.view, key) if len(key) <= _KEY_CHARACTERS_MAX else []
-        return {records.folder + key: mapping for key in keys if (mapping := records.get(self.view, key)) is not None}
+        return {records.prefix + key: mapping for key in keys if (mapping := records.get(self.view, key)) is not None}
 
     def get_mapping(self, records: Records[PolicyMapping], name: str) -> PolicyMapping | None:
         """Return the mapping that reads and writes of this name refer to, or None."""

@@ -41,8 +41,8 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
         display_name=username,
         metadata={"username": username},
         internal={_PASSWORD: password},  # a renewal binds again
-        token=config.token.adding(_collect_policies(mappings)),
-        records=(CONFIG.folder, *mappings),
+        token=config.token.with_policies(_collect_policies(mappings)),
+        records=(CONFIG.prefix, *mappings),
     )
     response = Response(data={}, login=login)
     if not directory_user.groups:
@@ -62,7 +62,7 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     directory_user = await _authenticate(engine, username, password)
     groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
-    params = engine.get_config().token.adding(_collect_policies(mappings))
+    params = engine.get_config().token.with_policies(_collect_policies(mappings))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=groups, token=params))
 

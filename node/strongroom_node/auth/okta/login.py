@@ -165,8 +165,8 @@ async def _build_login(
         display_name=username,
         metadata={"username": username, "policies": ",".join(policies)},
         internal={"password": password},  # a renewal authenticates with Okta again
-        token=config.token.adding(policies),
-        records=(CONFIG.folder, *(USERS.folder + key for key in user_keys), *(GROUPS.folder + key for key in mappings)),
+        token=config.token.with_policies(policies),
+        records=(CONFIG.prefix, *(USERS.prefix + key for key in user_keys), *(GROUPS.prefix + key for key in mappings)),
     )
 
 

@@ -40,8 +40,8 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
             display_name=username,
             metadata={"username": username, "policies": ",".join(policies)},
             internal={_PASSWORD: password},  # a renewal authenticates with the server again
-            token=config.token.adding(policies),
-            records=(CONFIG.folder, *(USERS.folder + key for key in keys)),
+            token=config.token.with_policies(policies),
+            records=(CONFIG.prefix, *(USERS.prefix + key for key in keys)),
         )
     )
 
@@ -54,7 +54,7 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     config = await _verify_password(engine, username, password)
-    params = config.token.adding(_resolve_policies(engine, config, username))
+    params = config.token.with_policies(_resolve_policies(engine, config, username))
     require_same_policies(token, params)
     return Response(login=Renewal(token=params))
 

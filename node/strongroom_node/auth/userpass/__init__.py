@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*users.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
-    alias_of_login=login.resolve_login_alias,
+    get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,
     help="This method stores users and their password hashes. Usernames are not case-sensitive.",
 )

@@ -34,7 +34,7 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
             display_name=name,
             metadata={"username": name},
             token=user.token,
-            records=(USERS.folder + name,),
+            records=(USERS.prefix + name,),
         )
     )
 

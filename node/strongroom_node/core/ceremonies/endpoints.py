@@ -31,7 +31,7 @@ class CeremonyRequest(NamedTuple):
 
     method: str
     body: object
-    is_entitled: bool
+    is_authorized: bool
 
     def __repr__(self) -> str:
         """Omit the body, which may hold a key share."""
@@ -47,18 +47,18 @@ class UnsupportedMethod(UnsupportedOperation):
 
 
 async def handle_ceremony_request(
-    seal_manager: SealManager, method: str, path: str, body: object = None, *, is_entitled: bool = False
+    seal_manager: SealManager, method: str, path: str, body: object = None, *, is_authorized: bool = False
 ) -> CeremonyResponse:
     """Handle a request. `path` is below `/v1/` and in PATHS, `method` is uppercase, and `body` is decoded JSON.
 
     Raises RequestError. No token is required, because an operator who generates a root token may have none. Anyone can
     therefore read the nonce and submit bogus shares. For that reason, a ceremony started by an authorized caller
-    (`is_entitled`) can be canceled only by an authorized caller.
+    (`is_authorized`) can be canceled only by an authorized caller.
     """
     if path not in LOCAL_PATHS and seal_manager.is_sealed:
         raise Sealed
     return await _HANDLERS[path](
-        seal_manager, CeremonyRequest("POST" if method == "PUT" else method, body, is_entitled)
+        seal_manager, CeremonyRequest("POST" if method == "PUT" else method, body, is_authorized)
     )
 
 
@@ -88,15 +88,15 @@ async def _handle_rekey_init(rekey: Rekey, request: CeremonyRequest) -> Ceremony
         case "GET":
             return rekey.get_status()
         case "POST":
-            return await rekey.start(parse_body(RekeyBody, request.body), is_entitled=request.is_entitled)
+            return await rekey.start(parse_body(RekeyBody, request.body), is_authorized=request.is_authorized)
         case "DELETE":
-            await rekey.cancel(is_entitled=request.is_entitled)
+            await rekey.cancel(is_authorized=request.is_authorized)
             return None
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
 async def _handle_rekey_update(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
-    return await rekey.submit_share(*_parse_share(request.body), is_entitled=request.is_entitled)
+    return await rekey.submit_share(*_parse_share(request.body), is_authorized=request.is_authorized)
 
 
 async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
@@ -104,9 +104,11 @@ async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> Ceremo
         case "GET":
             return rekey.get_verification_status()
         case "POST":
-            return await rekey.submit_verification_share(*_parse_share(request.body), is_entitled=request.is_entitled)
+            return await rekey.submit_verification_share(
+                *_parse_share(request.body), is_authorized=request.is_authorized
+            )
         case "DELETE":
-            return await rekey.restart_verification(is_entitled=request.is_entitled)
+            return await rekey.restart_verification(is_authorized=request.is_authorized)
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
@@ -116,16 +118,16 @@ async def handle_token_attempt(ceremony: GenerateRoot, request: CeremonyRequest)
         case "GET":
             return ceremony.get_status()
         case "POST":
-            return await ceremony.start(parse_body(GenerateRootBody, request.body), is_entitled=request.is_entitled)
+            return await ceremony.start(parse_body(GenerateRootBody, request.body), is_authorized=request.is_authorized)
         case "DELETE":
-            await ceremony.cancel(is_entitled=request.is_entitled)
+            await ceremony.cancel(is_authorized=request.is_authorized)
             return None
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
 async def handle_token_update(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
     """Submit a share to the generation of a token."""
-    return await ceremony.submit_share(*_parse_share(request.body), is_entitled=request.is_entitled)
+    return await ceremony.submit_share(*_parse_share(request.body), is_authorized=request.is_authorized)
 
 
 def _parse_share(body: object) -> tuple[bytes, str]:

@@ -56,10 +56,11 @@ class GenerateRoot:
             "otp_length": TOKEN_CHARACTERS,
         }
 
-    async def start(self, body: GenerateRootBody, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def start(self, body: GenerateRootBody, *, is_authorized: bool = False) -> dict[str, Any]:
         """Start an attempt. Without an OTP or a PGP key, generate an OTP and return it in this response only.
 
-        Raises BadRequest. An authorized caller (`is_entitled`) may replace an attempt that was started without a token.
+        Raises BadRequest. An authorized caller (`is_authorized`) may replace an attempt that was started without a
+        token.
         """
         self._require_unsealed()
         generated_otp = "" if body.otp or body.pgp_key else random_base62(TOKEN_CHARACTERS)
@@ -72,36 +73,38 @@ class GenerateRoot:
             with translate_errors("error parsing PGP key: "):
                 fingerprint = parse_recipient(body.pgp_key).fingerprint
         pgp_key = "" if otp else body.pgp_key
-        attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, is_guarded=is_entitled)
+        attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, is_guarded=is_authorized)
         await self._key_store.run_exclusive(lambda: self._start_attempt(attempt))
         return self.get_status(generated_otp)
 
-    async def cancel(self, *, is_entitled: bool = False) -> None:
+    async def cancel(self, *, is_authorized: bool = False) -> None:
         """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_unsealed()
-        await self._key_store.run_exclusive(lambda: self._cancel_attempt(is_entitled=is_entitled))
+        await self._key_store.run_exclusive(lambda: self._cancel_attempt(is_authorized=is_authorized))
 
-    async def submit_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def submit_share(self, share: bytes, nonce: str, *, is_authorized: bool = False) -> dict[str, Any]:
         """Submit one share. The last one returns the token, masked or encrypted. Raises BadRequest.
 
         After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
         are kept if they are fewer than the threshold.
         """
-        return await self._key_store.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
+        return await self._key_store.run_exclusive(
+            lambda: self._submit_share(share, nonce, is_authorized=is_authorized)
+        )
 
     async def _start_attempt(self, attempt: RootGeneration) -> None:
         self._require_unsealed()
-        require_replaceable(self._attempt, "root generation", is_entitled=attempt.is_guarded)
+        require_replaceable(self._attempt, "root generation", is_authorized=attempt.is_guarded)
         self.reset()
         self._attempt = attempt
 
-    async def _cancel_attempt(self, *, is_entitled: bool) -> None:
+    async def _cancel_attempt(self, *, is_authorized: bool) -> None:
         require_cancel_permission(
-            self._attempt, is_entitled=is_entitled
+            self._attempt, is_authorized=is_authorized
         )  # under the lock, as the attempt may have changed
         self.reset()
 
-    async def _submit_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
+    async def _submit_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
             check_share(share)
@@ -111,7 +114,7 @@ class GenerateRoot:
             share_plan = self._key_store.read_share_plan()
             if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
-            shares = attempt.offer(nonce, share, share_plan.threshold, is_authenticated=is_entitled)
+            shares = attempt.offer(nonce, share, share_plan.threshold, is_authenticated=is_authorized)
         if shares is None:
             return self._build_response(attempt, len(attempt.shares), "")
         with translate_errors("failed to compute root key: "):

@@ -72,20 +72,20 @@ class Rekey:
             status["verification_nonce"] = progress.verification_nonce
         return status
 
-    async def start(self, body: RekeyBody, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def start(self, body: RekeyBody, *, is_authorized: bool = False) -> dict[str, Any]:
         """Start a rekey and return its status with the nonce. Raises BadRequest, also if one is in progress.
 
-        An authorized caller (`is_entitled`) may replace a rekey that was started without a token.
+        An authorized caller (`is_authorized`) may replace a rekey that was started without a token.
         """
         self._require_unsealed()
         if body.backup and not body.pgp_keys:
             raise BadRequest("cannot request a backup of the new keys without providing PGP keys for encryption")
         if body.pgp_keys and len(body.pgp_keys) != body.secret_shares:
             raise BadRequest("incorrect number of PGP keys for rekey")
-        require_replaceable(self._progress, "rekey", is_entitled=is_entitled)
+        require_replaceable(self._progress, "rekey", is_authorized=is_authorized)
         order = await self._validate_request(body)
         await self._key_store.run_exclusive(
-            lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_entitled))
+            lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_authorized))
         )
         warnings = [warning for list_warnings in self._warning_sources for warning in list_warnings()]
         return self.get_status() | ({"warnings": warnings} if warnings else {})
@@ -94,27 +94,31 @@ class Rekey:
         """Add a function that returns warnings for the operator who starts a rekey."""
         self._warning_sources.append(list_warnings)
 
-    async def cancel(self, *, is_entitled: bool = False) -> None:
+    async def cancel(self, *, is_authorized: bool = False) -> None:
         """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_unsealed()
-        await self._key_store.run_exclusive(lambda: self._cancel_rekey(is_entitled=is_entitled))
+        await self._key_store.run_exclusive(lambda: self._cancel_rekey(is_authorized=is_authorized))
 
-    async def submit_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def submit_share(self, share: bytes, nonce: str, *, is_authorized: bool = False) -> dict[str, Any]:
         """Submit one old share. The last one generates the new key and returns its shares.
 
         Raises BadRequest. After a wrong set of shares, collection restarts. Shares that were submitted with a token are
         kept if they are fewer than the threshold.
         """
-        return await self._key_store.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
+        return await self._key_store.run_exclusive(
+            lambda: self._submit_share(share, nonce, is_authorized=is_authorized)
+        )
 
-    async def submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def submit_verification_share(
+        self, share: bytes, nonce: str, *, is_authorized: bool = False
+    ) -> dict[str, Any]:
         """Submit one new share. The last one puts the new key into effect. A wrong set restarts the verification.
 
         The restart uses a new nonce, unless the rekey was started with a token: unauthenticated clients could otherwise
         keep changing the nonce.
         """
         return await self._key_store.run_exclusive(
-            lambda: self._submit_verification_share(share, nonce, is_entitled=is_entitled)
+            lambda: self._submit_verification_share(share, nonce, is_authorized=is_authorized)
         )
 
     def get_verification_status(self) -> dict[str, Any]:
@@ -131,10 +135,10 @@ class Rekey:
             "progress": len(progress.verified),
         }
 
-    async def restart_verification(self, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def restart_verification(self, *, is_authorized: bool = False) -> dict[str, Any]:
         """Discard the new shares submitted so far, and return the status with a new nonce. Raises like `cancel`."""
         self._require_unsealed()
-        await self._key_store.run_exclusive(lambda: self._restart_verification(is_entitled=is_entitled))
+        await self._key_store.run_exclusive(lambda: self._restart_verification(is_authorized=is_authorized))
         return self.get_verification_status()
 
     def read_backup(self) -> dict[str, Any]:
@@ -159,22 +163,22 @@ class Rekey:
 
     async def _start_rekey(self, progress: RekeyProgress) -> None:
         self._require_unsealed()
-        require_replaceable(self._progress, "rekey", is_entitled=progress.is_guarded)
+        require_replaceable(self._progress, "rekey", is_authorized=progress.is_guarded)
         self.reset()
         self._progress = progress
 
-    async def _cancel_rekey(self, *, is_entitled: bool) -> None:
+    async def _cancel_rekey(self, *, is_authorized: bool) -> None:
         require_cancel_permission(
-            self._progress, is_entitled=is_entitled
+            self._progress, is_authorized=is_authorized
         )  # under the lock, as the rekey may have changed
         self.reset()
 
-    async def _restart_verification(self, *, is_entitled: bool) -> None:
-        require_cancel_permission(self._progress, is_entitled=is_entitled)
+    async def _restart_verification(self, *, is_authorized: bool) -> None:
+        require_cancel_permission(self._progress, is_authorized=is_authorized)
         if self._progress is not None:
             self._progress.restart_verification(random_uuid())
 
-    async def _submit_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
+    async def _submit_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
             check_share(share)
@@ -183,18 +187,18 @@ class Rekey:
             if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             word = "rekey" if self._is_recovery else "generation"
-            shares = progress.offer(nonce, share, share_plan.threshold, word, is_authenticated=is_entitled)
+            shares = progress.offer(nonce, share, share_plan.threshold, word, is_authenticated=is_authorized)
         if shares is None:
             return self.get_status()
         await self._authenticate(shares, share_plan.threshold)
         return await self._generate_new_key(progress)
 
-    async def _submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
+    async def _submit_verification_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
             check_share(share)
             progress = self._require_started("rekey")
-            shares = progress.offer_verification(nonce, share, is_authenticated=is_entitled)
+            shares = progress.offer_verification(nonce, share, is_authenticated=is_authorized)
         if shares is None:
             return self.get_verification_status()
         try:
@@ -300,15 +304,15 @@ class Rekey:
             self._key_store.barrier.require_unsealed()
 
 
-def require_replaceable(attempt: RekeyProgress | RootGeneration | None, name: str, *, is_entitled: bool) -> None:
+def require_replaceable(attempt: RekeyProgress | RootGeneration | None, name: str, *, is_authorized: bool) -> None:
     """Raise BadRequest if a ceremony is in progress that this caller may not replace."""
-    if attempt is not None and (attempt.is_guarded or not is_entitled):
+    if attempt is not None and (attempt.is_guarded or not is_authorized):
         raise BadRequest(f"{name} already in progress")
 
 
-def require_cancel_permission(attempt: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
+def require_cancel_permission(attempt: RekeyProgress | RootGeneration | None, *, is_authorized: bool) -> None:
     """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
-    if attempt is not None and attempt.is_guarded and not is_entitled:
+    if attempt is not None and attempt.is_guarded and not is_authorized:
         raise PermissionDenied("this operation was started with a token, so canceling it requires a token")
 
 

@@ -32,7 +32,7 @@ RECOVERY_CONFIG_PATH: Final = "core/recovery-config"
 RECOVERY_KEY_PATH: Final = "core/recovery-key"
 RECOVERY_VERIFIER_PATH: Final = "core/recovery-key-verifier"
 JOIN_KEY_PATH: Final = "core/hsm/join-key"
-"""The key that a joining node must prove it holds. Its wrapped form is public (`cluster.joining`)."""
+"""The key that a joining node must prove it holds. Its wrapped form is public (`network/join.py`)."""
 
 # A key's purpose is wrapped together with it. Otherwise an attacker with write access to the disk could swap the
 # wrapped recovery key and the wrapped root key.

@@ -12,6 +12,7 @@ import msgspec
 
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
+from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.telemetry.metrics import TENANT_MOUNTS, Metrics
@@ -30,6 +31,7 @@ ERROR_CHARACTERS_MAX: Final = 512
 _MILLISECONDS: Final = 1000.0
 
 
+@renamed_members(asking="track_call", waiting="track_waiting")
 class ExternalSystem:
     """The implementation of `sdk.connections.Connection`. `state` is "unused", "ok", "slow", "refused" or "away".
 
@@ -72,7 +74,7 @@ class ExternalSystem:
         self._reachability.probe_at = 0.0
 
     @contextmanager
-    def waiting(self) -> Iterator[None]:
+    def track_waiting(self) -> Iterator[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
         if self.requests_waiting >= QUEUED_MAX:
             self._count_rejection()
@@ -86,7 +88,7 @@ class ExternalSystem:
             self._metrics.summary("connections.wait", **self._labels).observe(_measure_elapsed_ms(started_at))
 
     @contextmanager
-    def asking(self, operation: str) -> Iterator[None]:
+    def track_call(self, operation: str) -> Iterator[None]:
         """Time one call and update the system's health from its outcome."""
         started_at = time.perf_counter()
         try:

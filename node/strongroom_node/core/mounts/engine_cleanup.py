@@ -17,7 +17,7 @@ _log = structlog.get_logger("core")
 def close_in_background(engine: Engine, path: str, close_tasks: BackgroundTasks) -> None:
     """Start closing the engine of the mount at `path`. Engines that do not override `close` need no task."""
     if type(engine).close is not Engine.close:
-        close_tasks.begin(f"close {path}", _close_engine(engine, path))
+        close_tasks.spawn(f"close {path}", _close_engine(engine, path))
 
 
 async def _close_engine(engine: Engine, path: str) -> None:

@@ -59,12 +59,12 @@ class Route:
         named_path = None if matched is None else self.names.get(id(matched[0]))
         if matched is None or named_path is None:
             return path
-        return self.mount.path + named_path.written(named_path.read(matched[1]))
+        return self.mount.path + named_path.build_path(named_path.read(matched[1]))
 
     def find_spelling(self, path: Path) -> Spelling | None:
         """Return where full paths that match `path` contain a name with several spellings, or None."""
         named_path = self.names.get(id(path))
-        return None if named_path is None or self.engine.tells_case else named_path.spelling.below(self.mount.path)
+        return None if named_path is None or self.engine.tells_case else named_path.spelling.with_mount(self.mount.path)
 
     def select_node(self, full_path: str, operation: Operation) -> Where:
         """Return which node should handle a request, based on this node's state."""

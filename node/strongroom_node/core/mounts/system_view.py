@@ -18,6 +18,7 @@ from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
@@ -108,6 +109,7 @@ class MountSystemView:
         decision = acl.check(request.operation, path, request.data, wrap_ttl, wrap_ttl > 0, request.declaration.fields)
         return decision.allowed and (decision.sudo or not request.declaration.sudo)
 
+    @renamed_parameters(again_seconds="second_revocation_seconds")
     def intend(
         self,
         request: Request,
@@ -115,13 +117,13 @@ class MountSystemView:
         *,
         system: str = "",
         wait_seconds: float = 0.0,
-        again_seconds: float = 0.0,
+        second_revocation_seconds: float = 0.0,
         due_seconds: float = DUE_SECONDS,
     ) -> Intent:
         """Prepare the lease of a secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
         require_live = partial(mounts.require_live, mount, request.path)
-        pending_creation = PendingCreation(wait_seconds, again_seconds)
+        pending_creation = PendingCreation(wait_seconds, second_revocation_seconds)
         return self._services.intents.intend(
             request, secret, mounts.get_mount_ttl_limits(mount), require_live, pending_creation, system, due_seconds
         )

@@ -58,7 +58,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
         USER.name, ttl=times.lease, max_ttl=times.lease_max, internal={"username": user, "made_at": created_at}
     )
     intent = engine.system.intend(
-        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     undo = partial(_delete_user, engine, user, created_at)
     try:

@@ -43,7 +43,7 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
     client, now = engine.get_client(), engine.system.now()
     application = APPLICATIONS.get(engine.view, application.name) or application
     is_recent = now < application.changed_at + SECOND_PASS_SECONDS
-    with engine.system.connection().asking("remove"):
+    with engine.system.connection().track_call("remove"):
         existing = await applications.find_application(client, application)
     if existing is None:
         require_same_tenant(engine, application.tenant_id)
@@ -51,7 +51,7 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
         application, is_recent = replace(existing, changed_at=now), True
     if is_recent:
         await store_pending(engine, application)
-    with engine.system.connection().asking("remove"):
+    with engine.system.connection().track_call("remove"):
         deletion = await applications.delete_application(client, application)
     if deletion.is_complete or not is_recent:
         await _finish(engine, application.name, None)
@@ -82,7 +82,7 @@ async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Applic
         group_ids=tuple(grant_id for grant_id in application.group_ids if grant_id.lower() not in planned_ids),
     )
     client = engine.get_client()
-    with engine.system.connection().asking("remove"):
+    with engine.system.connection().track_call("remove"):
         is_complete = await applications.remove_grants(client, surplus_grants)
     if is_complete or engine.system.now() >= application.changed_at + SECOND_PASS_SECONDS:
         await _finish(engine, application.name, planned)

@@ -73,7 +73,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
         request,
         secret,
         wait_seconds=IN_FLIGHT_SECONDS_MAX,
-        again_seconds=cleanup.SECOND_PASS_SECONDS,
+        second_revocation_seconds=cleanup.SECOND_PASS_SECONDS,
         due_seconds=INTENT_DUE_SECONDS,
     )
     lease, password = await _create_objects(engine, client, intent, lease, role)
@@ -88,7 +88,7 @@ async def _create_objects(
     """Create what the lease names. Return the lease with Azure's IDs, and the password."""
     application, expires_at = lease.application, lease.created_at + lease.max_ttl + EXPIRY_MARGIN_SECONDS
     async with Creation(intent, rejections=_REJECTIONS) as creation:
-        with engine.system.connection().asking("make"):
+        with engine.system.connection().track_call("make"):
             if application is not None:
                 application = await applications.create_application(client, creation.send, application, role)
                 application = await applications.add_grants(client, creation.send, application, role)
@@ -135,7 +135,7 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
     else:
         client = engine.get_client()
         async with engine.get_password_lock(lease.object_id):
-            with engine.system.connection().asking("remove"):
+            with engine.system.connection().track_call("remove"):
                 did_exist = await azure_passwords.remove_password(
                     client, lease.object_id, lease.password_name, lease.key_id
                 )

@@ -33,7 +33,7 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
             engine.get_client(),
             engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
         )
-        with engine.system.connection().asking("make"):
+        with engine.system.connection().track_call("make"):
             role = await resolve_role(client, subscription_id, role)
         application = await _provision_application(engine, name, before, role) if role.persist_app else None
         with engine.view.transaction() as tx:
@@ -65,7 +65,7 @@ async def _provision_application(engine: AzureSecretsEngine, name: str, before: 
     else:
         application = replace(applications.plan_grants(stored, role), changed_at=now)
     await cleanup.store_pending(engine, application)
-    with engine.system.connection().asking("make"):
+    with engine.system.connection().track_call("make"):
         if stored is None:
             application = await applications.create_application(client, send, application, role)
         elif before is None or (before.tags, before.sign_in_audience) != (role.tags, role.sign_in_audience):

@@ -78,7 +78,7 @@ async def _write_config(engine: ConsulEngine, request: Request) -> Response | No
 async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
     """Bootstrap Consul's ACLs, and return the management token. Consul allows this only once."""
     await engine.system.require_active()
-    with engine.system.connection().asking("login"):
+    with engine.system.connection().track_call("login"):
         response = await engine.send_request(config, "PUT", "acl/bootstrap", {})
     with suppress(WebFailed, KeyError, TypeError):
         if response.status == 200:

@@ -48,7 +48,7 @@ async def _issue_token(engine: ConsulEngine, request: Request) -> Response | Non
     internal = {"accessor": random_uuid(), "role": name, "ns": role.consul_namespace, "partition": role.partition}
     secret = Secret(TOKEN.name, ttl=role.ttl, max_ttl=role.max_ttl, internal=internal)
     intent = engine.system.intend(
-        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     display_name = "" if request.auth is None else request.auth.display_name
     body = {
@@ -73,7 +73,7 @@ async def _create_token(
     engine: ConsulEngine, config: Config, internal: Mapping[str, Any], body: dict[str, Any]
 ) -> dict[str, Any]:
     """Create a token and return Consul's object. After a BadRequest other than TokenRejected, it may exist."""
-    with engine.system.connection().asking("make"):
+    with engine.system.connection().track_call("make"):
         response = await engine.send_request(config, "PUT", "acl/token", _build_scope(internal), body)
         if response.status not in {200, 400, 500}:
             raise build_rejection(response, config)
@@ -100,7 +100,7 @@ def _decode_object(response: WebResponse) -> dict[str, Any]:
 async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | None:
     """Delete a token. Only a response that is certainly Consul's counts as success."""
     config, internal = engine.get_config(), request.secret_data
-    with engine.system.connection().asking("remove"):
+    with engine.system.connection().track_call("remove"):
         path = f"acl/token/{internal['accessor']}"
         response = await engine.send_request(config, "DELETE", path, _build_scope(internal))
         if response.status == 200 and response.body.strip() == b"true":

@@ -65,7 +65,7 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
         secret,
         system=role.db_name,
         wait_seconds=seconds * (min(count, AWAITED_STATEMENTS_MAX) + EXTRA_STEPS),
-        again_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, seconds * count) if may_outlast else 0.0,
+        second_revocation_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, seconds * count) if may_outlast else 0.0,
     )
     mark = engine.mark_prefix + intent.lease_id
     if not is_random:

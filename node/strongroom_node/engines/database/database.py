@@ -93,7 +93,7 @@ class Database:
     async def _lock_session(self, seconds: float) -> AsyncIterator[float]:
         """Hold the session lock, and yield the deadline for the entire operation in event loop time."""
         deadline = asyncio.get_running_loop().time() + seconds
-        with self._connection().waiting():
+        with self._connection().track_waiting():
             try:
                 async with asyncio.timeout_at(deadline):
                     await self._session_lock.acquire()
@@ -115,7 +115,7 @@ class Database:
             self._session_lock.release()
 
     async def _run_operation(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
-        with self._connection().asking(operation):
+        with self._connection().track_call(operation):
             async with asyncio.timeout_at(deadline):
                 return await work
 

@@ -109,7 +109,7 @@ class DatabaseEngine(Engine):
     def precompute_next_password(self) -> None:
         """Generate and hash the next user's password in the background."""
         if self._next_password is None and "hashing" not in self._background_tasks and not self._is_closed:
-            self._background_tasks.begin("hashing", self._hash_next_password())
+            self._background_tasks.spawn("hashing", self._hash_next_password())
 
     async def _hash_next_password(self) -> None:
         password = self.system.generate_password("")

@@ -9,7 +9,7 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRejected
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.rotation.passwords import Account, PasswordRefused, Passwords, RotationRefused, rotate
+from strongroom_node.sdk.rotation.passwords import Account, PasswordRejected, Passwords, RotationRejected, rotate
 
 
 class RotationOutcomeUnknown(BadRequest):
@@ -49,14 +49,14 @@ class PasswordRotation:
 
     async def run(self, passwords: Passwords) -> Passwords:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
-        self._old_account = passwords.turn
+        self._old_account = passwords.next_account
         if passwords.next and passwords.refusals and self._old_account.password:  # the user is known not to have `next`
             rejected_passwords, passwords = passwords, replace(passwords, next="", refusals=0)
             await self.store(rejected_passwords, passwords)
         self._is_resumed = bool(passwords.next)
         try:
             return await rotate(passwords, self, self._engine.system.now)
-        except RotationRefused as error:
+        except RotationRejected as error:
             raise BadRequest(f"error setting credentials: {self._rejection_reason or error}") from None
 
     def make_password(self) -> str:
@@ -74,11 +74,11 @@ class PasswordRotation:
         except (StatementRejected, PartlyApplied) as error:
             self._rejection_reason = "; ".join(error.messages)
             if isinstance(error, StatementRejected) and not self._is_resumed:
-                raise PasswordRefused from None
+                raise PasswordRejected from None
             # Earlier statements, or an earlier attempt, may have set the password.
             has_old_password = await self._has_old_password()
             if has_old_password and len(self._statements) == 1:
-                raise PasswordRefused from None
+                raise PasswordRejected from None
             if has_old_password or await self._database.try_login(Account(username=username, password=password)):
                 raise _build_unknown_outcome_error(self._rejection_reason) from None
             self.warning = f"the password was changed, but a rotation statement failed: {self._rejection_reason}"
@@ -87,7 +87,7 @@ class PasswordRotation:
     async def log_in(self, username: str, password: str) -> None:
         """Verify the new password. For a static role, a failure is only a warning unless the old password works."""
         if not self._was_set:
-            raise PasswordRefused  # set it again: a login proves nothing if the server trusts this host
+            raise PasswordRejected  # set it again: a login proves nothing if the server trusts this host
         is_root = username == self._database.config.username
         if not (is_root or self._database.config.verify_connection):
             return
@@ -103,7 +103,7 @@ class PasswordRotation:
             self._rejection_reason = (
                 f"only the old password logs in, so it stays; check the rotation statements: {failure}"
             )
-            raise PasswordRefused
+            raise PasswordRejected
         if is_root:  # the connection tries both passwords, and nothing could reset a wrong one
             raise _build_unknown_outcome_error(failure)
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"

@@ -160,7 +160,7 @@ REMOVED: Final = Records("removed/", Config)
 def _retain_deleted_connection(tx: Transaction, name: str, before: Config | None, after: Config | None) -> None:
     """Retain a deleted connection while it has users to revoke."""
     if after is not None:
-        tx.delete(REMOVED.folder + name)
+        tx.delete(REMOVED.prefix + name)
     elif tx.list_page(USERS + name, limit=1):
         REMOVED.put(tx, name, None, before)
 
@@ -180,4 +180,4 @@ def delete_user_entries(tx: Transaction, connection: str, usernames: Iterable[st
     for username in usernames:
         tx.delete(build_user_key(connection, username))
     if REMOVED.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):
-        tx.delete(REMOVED.folder + connection)
+        tx.delete(REMOVED.prefix + connection)

@@ -64,7 +64,7 @@ def find_garbage(ledger: Ledger, users: dict[str, ManagedAccount]) -> Garbage:
         ),
         key_ids=tuple(key_id for key_id in ledger.key_ids if key_id not in needed_keys),
         key_attempts=ledger.key_attempts,
-        has_account=bool(ledger.creation_tag) and not any(key.startswith(ROLESETS.folder) for key in users),
+        has_account=bool(ledger.creation_tag) and not any(key.startswith(ROLESETS.prefix) for key in users),
     )
 
 
@@ -258,7 +258,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
 
 async def _run_task(engine: GCPSecretsEngine, email: str) -> float | None:
     async with engine.lock(email):
-        with engine.system.connection().asking("remove"):
+        with engine.system.connection().track_call("remove"):
             return None if await clean_up(engine, email) else engine.system.now() + POLL_INTERVAL_SECONDS
 
 

@@ -43,7 +43,7 @@ class GCPSecretsEngine(GCPMount):
     async def lock(self, name: str) -> AsyncIterator[None]:
         """Serialize the changes of a record, by its storage key, or of an account, by its email. Records come first."""
         lock = self._locks.setdefault(name, asyncio.Lock())
-        with self.system.connection().waiting():
+        with self.system.connection().track_waiting():
             await lock.acquire()
         try:
             yield
@@ -56,7 +56,7 @@ class GCPSecretsEngine(GCPMount):
         connection = self.system.connection()
         connection.require()
         try:
-            with connection.asking(operation):
+            with connection.track_call(operation):
                 yield
         except CloudError as error:
             raise BadRequest(str(error)) from None

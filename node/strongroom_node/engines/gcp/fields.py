@@ -110,7 +110,7 @@ def require_account(
     records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request, secret_type: str = ""
 ) -> ManagedAccount:
     """Return the record that a request names. Raises BadRequest unless it exists and issues this type of secret."""
-    account, noun = records.find(engine, request), f'{records.folder.rstrip("/")} "{records.key(request)}"'
+    account, noun = records.find(engine, request), f'{records.prefix.rstrip("/")} "{records.key(request)}"'
     if account is None:
         raise BadRequest(f"{noun} does not exist")
     if secret_type not in {"", account.secret_type}:

@@ -36,7 +36,7 @@ class _GeneratedToken(msgspec.Struct, rename="camel"):
 
 async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
     name = IMPERSONATED_ACCOUNTS.key(request)
-    async with engine.lock(IMPERSONATED_ACCOUNTS.folder + name):
+    async with engine.lock(IMPERSONATED_ACCOUNTS.prefix + name):
         before = IMPERSONATED_ACCOUNTS.get(engine.view, name) or ImpersonatedAccount(project="", email="")
         email, scopes = read_email(request, before.email), read_scopes(request, before.token_scopes)
         if (ttl := request.get("ttl", before.ttl)) > TTL_SECONDS_MAX:

@@ -96,7 +96,7 @@ async def _issue_key(records: Records[ManagedAccount], engine: GCPSecretsEngine,
         async with engine.lock(account.email):  # cleanup must not see the key before its lease is stored
             if require_account(records, engine, request, ACCOUNT_KEY) != account:
                 raise Unavailable("the account was changed concurrently; retry the request")
-            return await _create_leased_key(engine, request, records.folder + records.key(request), account)
+            return await _create_leased_key(engine, request, records.prefix + records.key(request), account)
 
 
 async def _create_leased_key(
@@ -146,7 +146,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
         return replace(ledger, key_ids=(*ledger.key_ids, lease.key_id), settles_at=max(ledger.settles_at, settles_at))
 
     if lease.key_id:
-        with engine.system.connection().asking("remove"):
+        with engine.system.connection().track_call("remove"):
             if await gcp_iam.delete_key(engine.gcp, lease.account, lease.key_id) or engine.system.now() >= settles_at:
                 return
     with engine.view.transaction() as tx:
@@ -176,7 +176,7 @@ KEY: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_fiel
 
 
 def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
-    prefix, handler = records.folder.rstrip("/"), partial(_issue_key, records)
+    prefix, handler = records.prefix.rstrip("/"), partial(_issue_key, records)
     return Path(
         pattern,
         fields={

@@ -47,7 +47,7 @@ class AccountChange:
 
     async def begin(self) -> None:
         """Register the record in the ledger, and schedule the cleanup for the case that the change never ends."""
-        engine, user = self._engine, self._records.folder + self._name
+        engine, user = self._engine, self._records.prefix + self._name
         settles_at = engine.system.now() + SETTLE_SECONDS
         with engine.view.transaction() as tx:
             engine.edit_ledger(
@@ -191,7 +191,7 @@ async def delete_record(
 ) -> Response | None:
     """Delete a roleset or a static account, and what the mount created for it."""
     name = records.key(request)
-    async with engine.lock(records.folder + name):
+    async with engine.lock(records.prefix + name):
         with engine.view.transaction() as tx:
             if (account := records.get(tx, name)) is not None:
                 records.put(tx, name, account, None)
@@ -205,7 +205,7 @@ async def rotate_token_key(
 ) -> Response | None:
     """Replace the key that is exchanged for access tokens. Tokens that were issued remain valid."""
     name = records.key(request)
-    async with engine.lock(records.folder + name):
+    async with engine.lock(records.prefix + name):
         account = require_account(records, engine, request, ACCESS_TOKEN)
         with engine.serve_request("rotate"):
             async with change_account(engine, records, name, account) as change:

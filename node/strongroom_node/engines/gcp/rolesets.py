@@ -53,7 +53,7 @@ def _read_project(request: Request, before: ManagedAccount | None) -> str:
 
 async def _write_roleset(engine: GCPSecretsEngine, request: Request) -> Response | None:
     name = ROLESETS.key(request)
-    async with engine.lock(ROLESETS.folder + name):
+    async with engine.lock(ROLESETS.prefix + name):
         before = ROLESETS.get(engine.view, name)
         template = ManagedAccount(secret_type="", project=_read_project(request, before), email="")
         roleset, warnings = await apply_managed_fields(engine, request, before or template)
@@ -67,7 +67,7 @@ async def _write_roleset(engine: GCPSecretsEngine, request: Request) -> Response
 
 async def _rotate_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
     name = ROLESETS.key(request)
-    async with engine.lock(ROLESETS.folder + name):
+    async with engine.lock(ROLESETS.prefix + name):
         return build_response(await _replace_account(engine, name, require_account(ROLESETS, engine, request)))
 
 

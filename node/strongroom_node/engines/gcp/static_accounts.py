@@ -26,7 +26,7 @@ from strongroom_node.sdk.response import Response
 
 async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
     name = STATIC_ACCOUNTS.key(request)
-    async with engine.lock(STATIC_ACCOUNTS.folder + name):
+    async with engine.lock(STATIC_ACCOUNTS.prefix + name):
         template = ManagedAccount(secret_type="", project="", email="", changed_at=engine.system.now())
         before = STATIC_ACCOUNTS.get(engine.view, name) or template
         email = read_email(request, before.email)

@@ -58,7 +58,7 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
         TOKEN.name, ttl=request.get("ttl") or role.token_default_ttl, max_ttl=role.token_max_ttl, renewable=False
     )
     intent = engine.system.intend(
-        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     if intent.ttl < TOKEN_SECONDS_MIN:
         raise BadRequest(f"Kubernetes issues no token for less than 10 minutes, and this TTL is {intent.ttl:.0f} s")

@@ -12,7 +12,7 @@ from strongroom_node.sdk.ldap.entries import NO_ATTRIBUTES, find_domain_accounts
 from strongroom_node.sdk.ldap.passwords import change_password
 from strongroom_node.sdk.ldap.results import ResultCode
 from strongroom_node.sdk.ldap.settings import ALIASES
-from strongroom_node.sdk.rotation.passwords import PasswordRefused, Passwords, RotationRefused, rotate
+from strongroom_node.sdk.rotation.passwords import PasswordRejected, Passwords, RotationRejected, rotate
 
 ACCOUNT_NAME_CHARACTERS_MAX: Final = 512
 """Escaped, a name of four-byte characters still fits in a search filter."""
@@ -118,7 +118,7 @@ class AccountRotation:
         self.is_resumed = bool(passwords.next)
         try:
             await rotate(passwords, self, self.engine.system.now)
-        except RotationRefused:
+        except RotationRejected:
             raise BadRequest(self.rejection) from None
 
     def make_password(self) -> str:
@@ -144,19 +144,19 @@ class AccountRotation:
                 if self.is_resumed and self.is_root:  # a replica may lack it, and nothing could reset a lost one
                     await self.engine.store_fallback_password(password)
                 self.rejection = error.messages[0]
-                raise PasswordRefused from None
+                raise PasswordRejected from None
         self.was_set = True
 
     async def log_in(self, username: str, password: str) -> None:
         """Verify the bind account's new password."""
         if not self.was_set:
-            raise PasswordRefused  # set it again
+            raise PasswordRejected  # set it again
         if self.is_root and not await self._is_accepted(password):
             self.rejection = (
                 f"the password of {username} was changed, but the directory rejects a bind with it; "
                 "the old and the new one are both stored until a retry succeeds"
             )
-            raise PasswordRefused
+            raise PasswordRejected
 
     async def _change_password(self, password: str) -> None:
         config = self.engine.get_config()
@@ -174,5 +174,5 @@ class AccountRotation:
 
     async def _is_accepted(self, password: str) -> bool:
         config = self.engine.get_config()
-        with self.engine.system.connection().asking("login"):
+        with self.engine.system.connection().track_call("login"):
             return await is_bind_accepted(config, config.bind_name if self.is_root else self.dn, password)

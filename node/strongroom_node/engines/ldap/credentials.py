@@ -38,7 +38,7 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     username = generate_username(role, name, display_name, now)
     secret = Secret(ACCOUNT.name, ttl=role.default_ttl, max_ttl=role.max_ttl)
     intent = engine.system.intend(
-        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     values = build_values(username, password, name, display_name, (now, intent.expire_time))
     plan = await engine.system.run_blocking(plan_account, role, values)

@@ -78,13 +78,13 @@ class LDAPSecretsEngine(Engine):
 
         health = self.system.connection()
         is_queued = self._slots.locked()
-        with health.waiting():
+        with health.track_waiting():
             await self._slots.acquire()
         try:
             if is_queued:
                 health.require()  # do not repeat the timeouts of the calls ahead
             config = self.get_config()
-            with health.asking(operation):
+            with health.track_call(operation):
                 return await _run(self._get_directory(config), bind_and_work, is_change=is_change)
         finally:
             self._slots.release()

@@ -214,5 +214,5 @@ def with_nested_listing(records: Records[Any], paths: tuple[Path, ...]) -> tuple
 
 
 async def _list_prefix(records: Records[Any], engine: Any, request: Request) -> Response | None:
-    prefix = f"{records.folder}{records.key(request)}/"
+    prefix = f"{records.prefix}{records.key(request)}/"
     return listing(engine.view.list_page(prefix, *request.page))

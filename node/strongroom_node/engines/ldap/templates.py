@@ -15,7 +15,7 @@ from strongroom_node.gotemplate.values import from_bytes, to_bytes
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.ldif import ChangeRecord, LDIFInvalid, parse_ldif
 from strongroom_node.sdk.memo import memoize
-from strongroom_node.sdk.names.username_functions import FUNCTION_NAMES, Given, bind_functions
+from strongroom_node.sdk.names.username_functions import FUNCTION_NAMES, FunctionInputs, bind_functions
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_storage.crypto.entropy import random_base62
@@ -91,7 +91,7 @@ def plan_account(role: Role, values: dict[str, Any]) -> AccountPlan:
 
 def render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
     """Render and parse one template. Raises BadRequest, which names `field`."""
-    functions = bind_functions(Given(values["IssueTimeSeconds"], random_base62), _CALLS_MAX) | _FUNCTIONS
+    functions = bind_functions(FunctionInputs(values["IssueTimeSeconds"], random_base62), _CALLS_MAX) | _FUNCTIONS
     try:
         evaluator = Evaluator(_parse_template(template), functions, Budget(_STEPS_MAX, 1 << 20), MissingKey.ERROR)
         text = evaluator.render(values).encode().decode()

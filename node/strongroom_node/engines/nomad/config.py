@@ -83,7 +83,7 @@ def _is_tls_valid(config: Config) -> bool:
 
 
 async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
-    if not engine.view.all_read(FIRST_FORMAT):
+    if not engine.view.is_format_readable(FIRST_FORMAT):
         raise BadRequest(f"the nomad engine needs storage format {FIRST_FORMAT}: upgrade all nodes first")
     before = ACCESS.get(engine.view)
     config = update_config(before, request)
@@ -100,7 +100,7 @@ async def _write_config(engine: NomadEngine, request: Request) -> Response | Non
 async def _bootstrap(engine: NomadEngine, config: Config) -> str:
     """Bootstrap Nomad's ACLs, and return the management token. Nomad allows this only once."""
     await engine.system.require_active()
-    with engine.system.connection().asking("login"):
+    with engine.system.connection().track_call("login"):
         response = await engine.send_request(config, "PUT", "acl/bootstrap")
         if response.status == 200 and (token := decode_response(response, Token).secret_id):
             return token

@@ -52,7 +52,7 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
     lease = LEASE.get(engine.view) or LeaseConfig()
     secret = Secret(TOKEN.name, ttl=lease.ttl, max_ttl=lease.max_ttl, internal={"accessor_id": "", "name": name})
     intent = engine.system.intend(
-        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     async with Creation(intent) as creation:
         token = await creation.send(partial(_create_token, engine, config, role, name))
@@ -63,7 +63,7 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
 async def _create_token(engine: NomadEngine, config: Config, role: Role, name: str) -> Token:
     """Create a token. After SystemUnreachable, the token may exist."""
     body = {"Name": name, "Type": role.type, "Policies": role.policies, "Global": role.is_global}
-    with engine.system.connection().asking("make"):
+    with engine.system.connection().track_call("make"):
         response = await engine.send_request(config, "PUT", "acl/token", body)
         if response.status != 200:
             raise build_rejection(response, config)
@@ -77,7 +77,7 @@ async def _revoke_token(engine: NomadEngine, request: Request) -> Response | Non
     """Delete the token of a lease, or the one that an interrupted request may have created."""
     config = engine.get_config()
     accessor_id = request.secret_data["accessor_id"]
-    with engine.system.connection().asking("remove"):
+    with engine.system.connection().track_call("remove"):
         accessors = [accessor_id] if accessor_id else await _find_accessors(engine, config, request.secret_data["name"])
         for accessor in accessors:
             await _delete_token(engine, config, accessor)

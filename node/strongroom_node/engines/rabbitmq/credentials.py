@@ -42,7 +42,7 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     times = LEASE.get(engine.view) or RabbitMQLeaseConfig()
     secret = Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl, internal={"username": user})
     intent = engine.system.intend(
-        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     await _require_unused_name(engine, user)
     async with Creation(intent, undo=partial(_delete_user, engine, user)) as creation:

@@ -79,7 +79,7 @@ class RabbitMQEngine(Engine):
         Raises ResourceNotFound, BadRequest for other errors of the caller, SystemRejected and SystemUnreachable.
         """
         connection = self.get_connection_config()
-        with self.system.connection().asking(operation):
+        with self.system.connection().track_call(operation):
             response = await send_request(self.client, connection, method, *path, body=body)
         if response.status == 404:
             raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")

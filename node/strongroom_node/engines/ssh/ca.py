@@ -51,7 +51,7 @@ class LoadedCA:
 
 def require_ca(engine: SSHEngine) -> LoadedCA:
     """Return the mount's CA. Raise BadRequest if none is configured."""
-    ca = engine.view.get_checked(CA.folder, LoadedCA)
+    ca = engine.view.get_checked(CA.prefix, LoadedCA)
     if ca is None:
         raise BadRequest(_MISSING)
     return ca
@@ -63,7 +63,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     is_generated = bool(request.get("generate_signing_key", not (private_text or public_text)))
     if is_generated and (private_text or public_text):
         raise BadRequest("public_key and private_key must not be set when generate_signing_key is set to true")
-    if engine.view.index_of(CA.folder):
+    if engine.view.index_of(CA.prefix):
         raise BadRequest(_ALREADY_CONFIGURED)
     if is_generated:
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.names.validation import NAME_MARKS
+from strongroom_node.sdk.names.validation import NAME_METACHARACTERS
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
@@ -84,7 +84,9 @@ class SSHEngine(Engine):
         """Return the role with this name, or None."""
         return ROLES.get(self.view, name)
 
-    def expand_template(self, request: Request, text: str, forbidden_characters: str = NAME_MARKS) -> str | None:
+    def expand_template(
+        self, request: Request, text: str, forbidden_characters: str = NAME_METACHARACTERS
+    ) -> str | None:
         """Expand the identity templates in a string for the caller. Return None if that is not possible.
 
         Values with any of `forbidden_characters` are rejected. A comma would create several principals, and `*`

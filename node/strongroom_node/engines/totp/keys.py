@@ -73,8 +73,8 @@ async def _build_url_and_qr_code(engine: TOTPEngine, key: StoredTOTPKey, request
     if not pixels:
         return Response(data={"url": url})
     try:
-        png = await engine.system.run_blocking(qr.png, url, pixels)
-    except qr.QRImpossible as error:
+        png = await engine.system.run_blocking(qr.render_png, url, pixels)
+    except qr.QRCapacityExceeded as error:
         raise BadRequest(f"failed to generate QR code image: {error}; set qr_size=0 to omit it") from None
     return Response(data={"barcode": encode_base64(png), "url": url})
 
@@ -136,7 +136,7 @@ def _build_totp(
         algorithm=algorithm or request.get("algorithm"),
         digits=request.get("digits") if digits is None else digits,
         skew=request.get("skew"),
-    ).checked()
+    ).validate()
 
 
 def _describe_key(key: StoredTOTPKey) -> dict[str, Any]:

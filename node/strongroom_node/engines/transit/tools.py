@@ -1,5 +1,5 @@
 """The random bytes and hash endpoints, which need no key."""
 
-from strongroom_node.sdk.crypto.tools import tool_paths
+from strongroom_node.sdk.crypto.tools import declare_tool_paths
 
-PATHS = tool_paths("")
+PATHS = declare_tool_paths("")

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_cluster.network.tcp_ports import parse_port
-from strongroom_node.sdk.crypto.certificates import load_certificate, trust
+from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
 
@@ -51,7 +51,7 @@ class JoinTarget:
         try:
             context = create_client_context(Verification.FULL, has_own_cas=bool(self.ca_certificate))
             if self.ca_certificate:
-                trust(context, self.ca_certificate)
+                trust_certificates(context, self.ca_certificate)
             if self.client_certificate:
                 load_certificate(context, self.client_certificate, self.client_key.reveal().decode())
         except (OSError, ValueError) as error:  # ssl.SSLError is an OSError; the message holds no secret

@@ -310,7 +310,7 @@ class SnapshotRestorer:
         overrides = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
         for path in (SITE_STATE_KEY.decode(), *site_paths):
-            if (value := barrier.whole.get(path)) is not None:
+            if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # With the archive's link keys, a cluster that restores another one's snapshot could pose as that site.
         local_prefixes = ((_VIEW + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)

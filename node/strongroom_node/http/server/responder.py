@@ -95,7 +95,7 @@ class Responder(ABC):
         if not isinstance(result, EncodedResponse):
             return result if cors is None else _add_headers(result, cors.headers)
         if cors is not None:
-            result = result.adding(cors.headers)
+            result = result.with_headers(cors.headers)
         return result
 
     def _route(
@@ -181,7 +181,7 @@ class Responder(ABC):
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return build_exception_response(error, request.id, target, has_effect=request.has_effect)
         if request.index:
-            return encoded.adding({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
+            return encoded.with_headers({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
         return encoded
 
 
@@ -218,4 +218,4 @@ class CoreResponder(Responder):
 
 
 async def _add_headers(coroutine: Coroutine[Any, Any, EncodedResponse], headers: dict[str, str]) -> EncodedResponse:
-    return (await coroutine).adding(headers)
+    return (await coroutine).with_headers(headers)

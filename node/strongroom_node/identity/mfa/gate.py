@@ -118,7 +118,7 @@ class MFAValidator:
             if secret is None:
                 raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
             _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
-            used = max(secret.periods_of(passcode, now), default=-1)
+            used = max(secret.find_periods(passcode, now), default=-1)
             is_fresh = used > attempts.used
             tx.put(
                 records.ATTEMPTS + path,

@@ -26,7 +26,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import LeaseTerms, Operation, Request
-from strongroom_node.sdk.response import Response, Secret, plain
+from strongroom_node.sdk.response import Response, Secret, build_plain_response
 from strongroom_storage.errors import StorageError
 
 SETUP_RETRY_SECONDS: Final = 1.0
@@ -213,7 +213,7 @@ class PluginEngine(Engine):
         """Return the plugin's help. As in Vault, it has no envelope."""
         async with self._use_backend() as backend:
             reply = await backend.send(requests.build_client_request(self.mount, request))
-        return plain(responses.decode_data(self._name, reply) or {})
+        return build_plain_response(responses.decode_data(self._name, reply) or {})
 
     async def load_openapi(self) -> bytes:
         """Return the OpenAPI document in the plugin's help, as JSON."""

@@ -6,9 +6,10 @@ from collections.abc import Coroutine
 from contextvars import Context
 from typing import Any
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 
 
+@renamed_members(begin="spawn")
 class BackgroundTasks:
     """A set of named background tasks. The coroutines handle their own errors."""
 
@@ -20,7 +21,7 @@ class BackgroundTasks:
         """Return whether a task with this name is running."""
         return name in self._names
 
-    def begin(self, name: str, work: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         """Start a task in an empty context.
 
         A request's context tracks its writes and the state that they may depend on, and is valid only during that

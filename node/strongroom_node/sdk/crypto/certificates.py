@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_public_key
 
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, load_subject_key
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_storage.memory_file import expose_as_file
 
@@ -123,10 +123,13 @@ def encode_der(certificate: x509.Certificate | x509.CertificateSigningRequest) -
     return certificate.public_bytes(Encoding.DER)
 
 
-def trust(context: ssl.SSLContext, authorities: str) -> None:
+@renamed_parameters(authorities="ca_certificates")
+def trust_certificates(context: ssl.SSLContext, ca_certificates: str) -> None:
     """Trust the CA certificates in a PEM string, whose comments may be non-ASCII. Raises ValueError."""
     try:
-        context.load_verify_locations(cadata=_normalize_line_endings(authorities.encode("ascii", "replace")).decode())
+        context.load_verify_locations(
+            cadata=_normalize_line_endings(ca_certificates.encode("ascii", "replace")).decode()
+        )
     except (ssl.SSLError, ValueError):
         raise ValueError("not a certificate in PEM") from None
 
@@ -178,6 +181,7 @@ def _reject_password() -> str:
 
 keep_released_names(
     __name__,
+    trust="trust_certificates",
     readable="ensure_parsed",
     is_authority="is_ca_certificate",
     der_of="encode_der",

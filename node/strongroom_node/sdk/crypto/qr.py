@@ -8,6 +8,8 @@ import struct
 import zlib
 from typing import Final
 
+from strongroom_node.sdk.deprecation import keep_released_names
+
 QUIET_MODULES: Final = 4
 """Width of the quiet zone that a scanner needs on every side, in modules (section 5.3.8)."""
 
@@ -21,16 +23,16 @@ Rows = list[bytearray]
 """A square of modules, 1 for a dark one."""
 
 
-class QRImpossible(ValueError):
+class QRCapacityExceeded(ValueError):
     """The text is too long, or the image is too small for it. The message states the limits."""
 
 
-def png(text: str, pixels: int) -> bytes:
-    """Render a text as a square PNG with `pixels` per side. Raises QRImpossible."""
+def render_png(text: str, pixels: int) -> bytes:
+    """Render a text as a square PNG with `pixels` per side. Raises QRCapacityExceeded."""
     rows = encode(text)
     size = len(rows) + 2 * QUIET_MODULES
     if not size <= pixels <= PIXELS_MAX:
-        raise QRImpossible(f"an image of this code has between {size} and {PIXELS_MAX} pixels a side")
+        raise QRCapacityExceeded(f"an image of this code has between {size} and {PIXELS_MAX} pixels a side")
     scale = pixels // size
     before = (pixels - len(rows) * scale) // 2
     blank_scanline = bytes(1 + (pixels + 7) // 8)  # each scanline starts with its filter type, 0
@@ -54,10 +56,13 @@ def png(text: str, pixels: int) -> bytes:
 
 
 def encode(text: str) -> Rows:
-    """Return the modules of the smallest QR code that holds the text. Raises QRImpossible."""
+    """Return the modules of the smallest QR code that holds the text. Raises QRCapacityExceeded."""
     import segno  # noqa: PLC0415 -- few nodes need it, and it would slow every start
 
     data = text.encode()
     if len(data) > TEXT_BYTES_MAX:
-        raise QRImpossible(f"a QR code holds {TEXT_BYTES_MAX} bytes here; the text has {len(data)}")
+        raise QRCapacityExceeded(f"a QR code holds {TEXT_BYTES_MAX} bytes here; the text has {len(data)}")
     return list(segno.make_qr(data, error="M", mode="byte", boost_error=False).matrix)
+
+
+keep_released_names(__name__, QRImpossible="QRCapacityExceeded", png="render_png")

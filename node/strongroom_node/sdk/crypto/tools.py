@@ -53,7 +53,7 @@ def _parse_byte_count(request: Request) -> int:
     return count
 
 
-async def random(_engine: Engine, request: Request) -> Response:
+async def generate_random(_engine: Engine, request: Request) -> Response:
     """Generate random bytes. Every `source` uses the kernel's generator."""
     source = request.get("source", "platform")
     if source not in _SOURCES:
@@ -68,10 +68,10 @@ async def generate_random_from_url(engine: Engine, request: Request) -> Response
     """Generate random bytes for a URL that names either the source or the number of bytes."""
     url_value = request.fields.pop("source_or_bytes")
     request.fields["source" if url_value in _SOURCES else "urlbytes"] = url_value
-    return await random(engine, request)
+    return await generate_random(engine, request)
 
 
-async def digest(engine: Engine, request: Request) -> Response:
+async def hash_input(engine: Engine, request: Request) -> Response:
     """Hash the request's input."""
     algorithm = request.fields.get("urlalgorithm") or request.get("algorithm", "sha2-256")
     encoding = request.get("format", "hex")
@@ -104,10 +104,16 @@ _HASH_FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def tool_paths(prefix: str) -> tuple[Path, ...]:
+def declare_tool_paths(prefix: str) -> tuple[Path, ...]:
     """Return the path declarations below a prefix, which is empty or ends with a slash."""
     return (
-        Path(f"{prefix}random", fields=_RANDOM_FIELDS, update=random, where=Where.ANY, help="Generate random bytes."),
+        Path(
+            f"{prefix}random",
+            fields=_RANDOM_FIELDS,
+            update=generate_random,
+            where=Where.ANY,
+            help="Generate random bytes.",
+        ),
         Path(
             f"{prefix}random/{{source_or_bytes}}",
             fields={**_RANDOM_FIELDS, "source_or_bytes": Text("The source, or the number of bytes.")},
@@ -118,14 +124,14 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
         Path(
             f"{prefix}random/{{source}}/{{urlbytes}}",
             fields={**_RANDOM_FIELDS, "urlbytes": Text("Number of bytes.")},
-            update=random,
+            update=generate_random,
             where=Where.ANY,
             help="Generate random bytes.",
         ),
         Path(
             f"{prefix}hash",
             fields=_HASH_FIELDS,
-            update=digest,
+            update=hash_input,
             where=Where.ANY,
             response_fields={"sum": Text("The hash of the input.")},
             help="Hash data.",
@@ -133,7 +139,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
         Path(
             f"{prefix}hash/{{urlalgorithm}}",
             fields={**_HASH_FIELDS, "urlalgorithm": Text("Hash algorithm.")},
-            update=digest,
+            update=hash_input,
             where=Where.ANY,
             response_fields={"sum": Text("The hash of the input.")},
             help="Hash data.",
@@ -141,4 +147,10 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
     )
 
 
-keep_released_names(__name__, random_of="generate_random_from_url")
+keep_released_names(
+    __name__,
+    random="generate_random",
+    digest="hash_input",
+    tool_paths="declare_tool_paths",
+    random_of="generate_random_from_url",
+)

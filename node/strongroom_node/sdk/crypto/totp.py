@@ -9,6 +9,7 @@ import msgspec
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.twofactor.hotp import HOTP
 
+from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest
 
 ALGORITHMS: Final[dict[str, hashes.SHA1 | hashes.SHA256 | hashes.SHA512]] = {
@@ -21,6 +22,7 @@ SECRET_BYTES_MAX: Final = 128
 """One SHA-512 block. HMAC hashes longer keys down, so they add no security."""
 
 
+@renamed_members(checked="validate", periods_of="find_periods")
 class TOTP(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A TOTP key. `period` is in seconds; codes of up to `skew` periods before and after are also accepted."""
 
@@ -34,7 +36,7 @@ class TOTP(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Omit the secret."""
         return f"<TOTP {self.algorithm}>"
 
-    def checked(self) -> Self:
+    def validate(self) -> Self:
         """Return this key, or raise BadRequest if its settings are invalid."""
         if self.digits not in {6, 8}:
             raise BadRequest("the digits value can only be 6 or 8")
@@ -57,7 +59,7 @@ class TOTP(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         generator = HOTP(self.secret, self.digits, ALGORITHMS[self.algorithm], enforce_key_length=False)
         return generator.generate(counter).decode()
 
-    def periods_of(self, code: str, now: float) -> set[int]:
+    def find_periods(self, code: str, now: float) -> set[int]:
         """Return the periods within the skew for which this code is valid; empty if the code is wrong.
 
         A code is valid only once (RFC 6238, section 5.2): the caller must record these periods and reject their reuse.

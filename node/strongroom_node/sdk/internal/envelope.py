@@ -4,6 +4,7 @@ from typing import Any
 
 import msgspec
 
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.response import Auth, Response, WrapInfo
 
 
@@ -26,7 +27,7 @@ class Envelope(msgspec.Struct):
 
 
 def build_envelope(request_id: str, response: Response) -> Envelope:
-    """Build the envelope of a response that is not `flat`. It encodes faster than the dictionary from `envelope`.
+    """Build the envelope of a response that is not `flat`. It encodes faster than the dictionary form.
 
     A wrapped response has an empty request ID and no data, because it must reveal nothing about its contents.
     """
@@ -44,7 +45,7 @@ def build_envelope(request_id: str, response: Response) -> Envelope:
     )
 
 
-def envelope(request_id: str, response: Response) -> dict[str, Any]:
+def build_envelope_dict(request_id: str, response: Response) -> dict[str, Any]:
     """Build the JSON object of any response. Values in `data` may be `msgspec.Raw`, which is emitted verbatim."""
     body = msgspec.structs.asdict(build_envelope(request_id, response))
     return {**response.data, **body} if response.flat and response.data is not None else body
@@ -83,3 +84,6 @@ def _format_auth(auth: Auth) -> dict[str, Any]:
         "mfa_requirement": auth.mfa_requirement,
         "num_uses": auth.num_uses,
     }
+
+
+keep_released_names(__name__, envelope="build_envelope_dict")

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.path import Path, PathTable
@@ -22,7 +23,7 @@ _OPERATIONS = (
 )
 
 
-def path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
+def build_path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
     """Return help for the requested path, or for the engine at the mount's root. As in Vault, it has no envelope."""
     if request.relative.strip("/") and request.declaration is not None:
         text = _format_path_help(request, request.declaration)
@@ -73,3 +74,6 @@ def _format_engine_help(kind: EngineType, table: PathTable) -> str:
     for path in table.paths:
         lines += ["", f"    ^{path.pattern}$", f"        {path.help}"]
     return "\n".join(lines) + "\n"
+
+
+keep_released_names(__name__, path_help="build_path_help")

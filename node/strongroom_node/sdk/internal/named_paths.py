@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.path import Path
@@ -12,6 +12,7 @@ from strongroom_node.sdk.path import Path
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 
+@renamed_members(written="build_path")
 class NamedPath(NamedTuple):
     """A declared path, the field that holds such a name, and the path segments that contain it."""
 
@@ -23,7 +24,7 @@ class NamedPath(NamedTuple):
         """Return the values captured from the URL, with the name in canonical form."""
         return {**captured, self.field: self.path.fields[self.field].coerce(captured[self.field])}
 
-    def written(self, captured: Mapping[str, str]) -> str:
+    def build_path(self, captured: Mapping[str, str]) -> str:
         """Return the mount-relative path with these values filled in."""
         return _PLACEHOLDER.sub(lambda verb_match: captured[verb_match[1]], self.path.pattern)
 

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from strongroom_node.sdk.deprecation import keep_released_names
+
 BOOLEAN: Final = 0x01
 INTEGER: Final = 0x02
 OCTETS: Final = 0x04
@@ -16,7 +18,7 @@ class BERInvalid(ValueError):
     """The bytes are not valid BER for LDAP."""
 
 
-def element(tag: int, *parts: bytes) -> bytes:
+def encode_element(tag: int, *parts: bytes) -> bytes:
     """Encode one element whose content is the concatenated parts."""
     content = b"".join(parts)
     length = len(content)
@@ -26,17 +28,17 @@ def element(tag: int, *parts: bytes) -> bytes:
     return bytes((tag, 0x80 | len(size))) + size + content
 
 
-def integer(number: int, tag: int = INTEGER) -> bytes:
+def encode_integer(number: int, tag: int = INTEGER) -> bytes:
     """Encode a non-negative integer."""
-    return element(tag, number.to_bytes(number.bit_length() // 8 + 1))
+    return encode_element(tag, number.to_bytes(number.bit_length() // 8 + 1))
 
 
-def boolean(value: bool) -> bytes:
+def encode_boolean(value: bool) -> bytes:
     """Encode a boolean."""
-    return element(BOOLEAN, b"\xff" if value else b"\x00")
+    return encode_element(BOOLEAN, b"\xff" if value else b"\x00")
 
 
-def span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
+def find_span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
     """Return the start and end of the content of the element at an offset, or None if its header is incomplete.
 
     The end may lie beyond the data. Raises BERInvalid.
@@ -55,14 +57,24 @@ def span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
     return start, start + int.from_bytes(data[at + 2 : start])
 
 
-def elements(content: bytes) -> list[tuple[int, bytes]]:
+def decode_elements(content: bytes) -> list[tuple[int, bytes]]:
     """Return the tag and content of each element in a sequence. Raises BERInvalid."""
     decoded_elements: list[tuple[int, bytes]] = []
     offset = 0
     while offset < len(content):
-        where = span(content, offset)
+        where = find_span(content, offset)
         if where is None or where[1] > len(content):
             raise BERInvalid("an element extends beyond its parent")
         decoded_elements.append((content[offset], content[where[0] : where[1]]))
         offset = where[1]
     return decoded_elements
+
+
+keep_released_names(
+    __name__,
+    element="encode_element",
+    integer="encode_integer",
+    boolean="encode_boolean",
+    span="find_span",
+    elements="decode_elements",
+)

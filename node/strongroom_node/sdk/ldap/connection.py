@@ -15,11 +15,11 @@ from strongroom_node.sdk.ldap.ber import (
     SEQUENCE,
     SET,
     BERInvalid,
-    boolean,
-    element,
-    elements,
-    integer,
-    span,
+    decode_elements,
+    encode_boolean,
+    encode_element,
+    encode_integer,
+    find_span,
 )
 
 MESSAGE_BYTES_MAX: Final = 1 << 20
@@ -28,7 +28,7 @@ MESSAGE_BYTES_MAX: Final = 1 << 20
 ENTRIES_MAX: Final = 10_000
 """Maximum entries of one search. Active Directory limits a user to 1015 groups."""
 
-_ANY_ENTRY_FILTER: Final = element(0x87, b"objectClass")
+_ANY_ENTRY_FILTER: Final = encode_element(0x87, b"objectClass")
 _START_TLS: Final = b"1.3.6.1.4.1.1466.20037"
 _PASSWORD_MODIFY: Final = b"1.3.6.1.4.1.4203.1.11.1"
 _PAGED_RESULTS: Final = b"1.2.840.113556.1.4.319"
@@ -143,7 +143,7 @@ class _MessageProtocol(asyncio.Protocol):
     async def read_message(self) -> bytes:
         """Return the content of the next message. Raises DirectoryDisconnected or BERInvalid."""
         while True:
-            where = span(self.buffer)
+            where = find_span(self.buffer)
             if where is not None and where[1] > MESSAGE_BYTES_MAX:
                 raise BERInvalid("the response is too large")
             if where is not None and where[1] <= len(self.buffer):
@@ -196,7 +196,7 @@ class Connection:
     def close(self) -> None:
         """Send an unbind request and close the connection without waiting."""
         with suppress(OSError, RuntimeError):
-            self._transport.write(element(SEQUENCE, integer(self._number + 1), _UNBIND))
+            self._transport.write(encode_element(SEQUENCE, encode_integer(self._number + 1), _UNBIND))
         self._transport.close()
 
     async def bind(self, name: str, password: str) -> None:
@@ -232,61 +232,68 @@ class Connection:
     async def modify(self, dn: str, modifications: Sequence[Modification]) -> None:
         """Apply all modifications to an entry, or none. Raises DirectoryErrorResult."""
         changes = (
-            element(
+            encode_element(
                 SEQUENCE,
-                integer(modification.operation, ENUMERATED),
+                encode_integer(modification.operation, ENUMERATED),
                 _encode_attribute(modification.attribute, modification.values),
             )
             for modification in modifications
         )
-        request = element(_MODIFY, element(OCTETS, dn.encode()), element(SEQUENCE, *changes))
+        request = encode_element(_MODIFY, encode_element(OCTETS, dn.encode()), encode_element(SEQUENCE, *changes))
         await self._send_and_confirm(request, _MODIFY_RESPONSE)
 
     async def add(self, dn: str, attributes: Mapping[str, Sequence[bytes]]) -> None:
         """Create an entry. Raises DirectoryErrorResult."""
         encoded = (_encode_attribute(name, values) for name, values in attributes.items())
         await self._send_and_confirm(
-            element(_ADD, element(OCTETS, dn.encode()), element(SEQUENCE, *encoded)), _ADD_RESPONSE
+            encode_element(_ADD, encode_element(OCTETS, dn.encode()), encode_element(SEQUENCE, *encoded)), _ADD_RESPONSE
         )
 
     async def delete(self, dn: str) -> None:
         """Delete an entry that has no children. Raises DirectoryErrorResult."""
-        await self._send_and_confirm(element(_DELETE, dn.encode()), _DELETE_RESPONSE)
+        await self._send_and_confirm(encode_element(_DELETE, dn.encode()), _DELETE_RESPONSE)
 
     async def set_password(self, dn: str, password: str) -> None:
         """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryErrorResult."""
         await self._send_extended_request(
-            _PASSWORD_MODIFY, element(SEQUENCE, element(0x80, dn.encode()), element(0x82, password.encode()))
+            _PASSWORD_MODIFY,
+            encode_element(SEQUENCE, encode_element(0x80, dn.encode()), encode_element(0x82, password.encode())),
         )
 
     # --- messages
 
     async def _send_bind(self, name: bytes, password: bytes) -> None:
         await self._send_and_confirm(
-            element(_BIND, integer(3), element(OCTETS, name), element(0x80, password)), _BIND_RESPONSE
+            encode_element(_BIND, encode_integer(3), encode_element(OCTETS, name), encode_element(0x80, password)),
+            _BIND_RESPONSE,
         )
 
     async def _send_extended_request(self, name: bytes, value: bytes | None = None) -> None:
-        parts = [element(0x80, name)] if value is None else [element(0x80, name), element(0x81, value)]
-        await self._send_and_confirm(element(_EXTENDED, *parts), _EXTENDED_RESPONSE)
+        parts = (
+            [encode_element(0x80, name)] if value is None else [encode_element(0x80, name), encode_element(0x81, value)]
+        )
+        await self._send_and_confirm(encode_element(_EXTENDED, *parts), _EXTENDED_RESPONSE)
 
     async def _search_page(self, query: Search, cookie: bytes, result_entries: list[Entry]) -> bytes:
         """Append one page of results to `found`. Return the next page's cookie, which is empty after the last page."""
-        request = element(
+        request = encode_element(
             _SEARCH,
-            element(OCTETS, query.base.encode("utf-8", "replace")),
-            integer(query.scope, ENUMERATED),
-            integer(query.aliases, ENUMERATED),
-            integer(query.entries_max),
-            integer(int(self._seconds)),
-            boolean(False),
+            encode_element(OCTETS, query.base.encode("utf-8", "replace")),
+            encode_integer(query.scope, ENUMERATED),
+            encode_integer(query.aliases, ENUMERATED),
+            encode_integer(query.entries_max),
+            encode_integer(int(self._seconds)),
+            encode_boolean(False),
             query.filter,
-            element(SEQUENCE, *(element(OCTETS, name.encode()) for name in query.attributes)),
+            encode_element(SEQUENCE, *(encode_element(OCTETS, name.encode()) for name in query.attributes)),
         )
         control = b""
         if query.page_size:
-            value = element(SEQUENCE, integer(query.page_size), element(OCTETS, cookie))
-            control = element(_CONTROLS, element(SEQUENCE, element(OCTETS, _PAGED_RESULTS), element(OCTETS, value)))
+            value = encode_element(SEQUENCE, encode_integer(query.page_size), encode_element(OCTETS, cookie))
+            control = encode_element(
+                _CONTROLS,
+                encode_element(SEQUENCE, encode_element(OCTETS, _PAGED_RESULTS), encode_element(OCTETS, value)),
+            )
         self._send(request, control)
         async with _guard_response(self._seconds):
             while True:
@@ -324,11 +331,11 @@ class Connection:
 
     def _send(self, request: bytes, controls: bytes = b"") -> None:
         self._number += 1
-        self._transport.write(element(SEQUENCE, integer(self._number), request, controls))
+        self._transport.write(encode_element(SEQUENCE, encode_integer(self._number), request, controls))
 
     async def _receive_response(self) -> tuple[int, bytes, bytes]:
         """Return the tag, content and controls of the next response to the latest request."""
-        (_, number), (tag, content), *optional_elements = elements(await self._protocol.read_message())
+        (_, number), (tag, content), *optional_elements = decode_elements(await self._protocol.read_message())
         if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
             raise DirectoryDisconnected("the directory closed the connection")
         return tag, content, optional_elements[0][1] if optional_elements else b""
@@ -348,7 +355,7 @@ async def _guard_response(seconds: float) -> AsyncIterator[None]:
 
 def _check_result(result: bytes) -> None:
     """Raise DirectoryErrorResult unless the result code is success."""
-    (kind, code), *details = elements(result)
+    (kind, code), *details = decode_elements(result)
     if kind != ENUMERATED or not code:
         raise ValueError
     if any(code):
@@ -357,19 +364,21 @@ def _check_result(result: bytes) -> None:
 
 
 def _encode_attribute(name: str, values: Sequence[bytes]) -> bytes:
-    return element(
-        SEQUENCE, element(OCTETS, name.encode()), element(SET, *(element(OCTETS, value) for value in values))
+    return encode_element(
+        SEQUENCE,
+        encode_element(OCTETS, name.encode()),
+        encode_element(SET, *(encode_element(OCTETS, value) for value in values)),
     )
 
 
 def _parse_entry(content: bytes) -> Entry:
-    (_, dn), (_, attributes) = elements(content)
+    (_, dn), (_, attributes) = decode_elements(content)
     values_by_attribute: dict[str, list[bytes]] = {}
     next_indexes: dict[str, int] = {}
-    for _, attribute in elements(attributes):
-        (_, description), (_, values) = elements(attribute)
+    for _, attribute in decode_elements(attributes):
+        (_, description), (_, values) = decode_elements(attribute)
         name, _, last = description.decode("ascii").lower().partition(";range=")
-        attribute_values = [value for _, value in elements(values)]
+        attribute_values = [value for _, value in decode_elements(values)]
         if (
             attribute_values or name not in values_by_attribute
         ):  # next to a range, Active Directory also lists the attribute without values
@@ -380,11 +389,11 @@ def _parse_entry(content: bytes) -> Entry:
 
 
 def _parse_page_cookie(controls: bytes) -> bytes:
-    for _, control in elements(controls):
-        (_, name), *_, (_, value) = elements(control)
+    for _, control in decode_elements(controls):
+        (_, name), *_, (_, value) = decode_elements(control)
         if name == _PAGED_RESULTS:
-            ((_, page),) = elements(value)
-            return elements(page)[1][1]
+            ((_, page),) = decode_elements(value)
+            return decode_elements(page)[1][1]
     return b""
 
 

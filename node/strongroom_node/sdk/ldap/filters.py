@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, MissingKey, TemplateError, parse
 from strongroom_node.gotemplate.values import StringMap
-from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, boolean, element
+from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, encode_boolean, encode_element
 
 FILTER_CHARACTERS_MAX: Final = 8192
 DEPTH_MAX: Final = 32
@@ -80,14 +80,14 @@ def _parse_filter(text: str, offset: int, depth: int) -> tuple[bytes, int]:
     kind = text[offset : offset + 1]
     if kind == "!":
         encoded, offset = _parse_filter(text, offset + 1, depth + 1)
-        encoded = element(_NOT, encoded)
+        encoded = encode_element(_NOT, encoded)
     elif kind in _SETS:
         parts: list[bytes] = []
         offset += 1
         while text.startswith("(", offset):
             part, offset = _parse_filter(text, offset, depth + 1)
             parts.append(part)
-        encoded = element(_SETS[kind], *parts)
+        encoded = encode_element(_SETS[kind], *parts)
     else:
         encoded, offset = _parse_item(text, offset)
     if not text.startswith(")", offset):
@@ -99,15 +99,17 @@ def _parse_item(text: str, offset: int) -> tuple[bytes, int]:
     match = _ITEM.match(text, offset)
     if match is None:
         return _parse_extensible_match(text, offset)
-    name, comparison, value = element(OCTETS, match[1].encode()), match[2], match[3]
+    name, comparison, value = encode_element(OCTETS, match[1].encode()), match[2], match[3]
     if comparison != "=" or "*" not in value:
-        return element(_COMPARISONS[comparison], name, element(OCTETS, _unescape_value(value))), match.end()
+        return encode_element(
+            _COMPARISONS[comparison], name, encode_element(OCTETS, _unescape_value(value))
+        ), match.end()
     if value == "*":
-        return element(_PRESENT, match[1].encode()), match.end()
+        return encode_element(_PRESENT, match[1].encode()), match.end()
     first, *middle, last = value.split("*")
     parts = [(0x80, first), *((0x81, part) for part in middle), (0x82, last)]
-    substrings = [element(tag, _unescape_value(part)) for tag, part in parts if part]
-    return element(_SUBSTRINGS, name, element(SEQUENCE, *substrings)), match.end()
+    substrings = [encode_element(tag, _unescape_value(part)) for tag, part in parts if part]
+    return encode_element(_SUBSTRINGS, name, encode_element(SEQUENCE, *substrings)), match.end()
 
 
 def _parse_extensible_match(text: str, offset: int) -> tuple[bytes, int]:
@@ -115,13 +117,13 @@ def _parse_extensible_match(text: str, offset: int) -> tuple[bytes, int]:
     match = _RULE.match(text, offset)
     if match is None or not (match[1] or match[3]):
         raise FilterInvalid("a part of the search filter compares nothing")
-    encoded_elements = [element(0x81, match[3].encode())] if match[3] else []
+    encoded_elements = [encode_element(0x81, match[3].encode())] if match[3] else []
     if match[1]:
-        encoded_elements.append(element(0x82, match[1].encode()))
-    encoded_elements.append(element(0x83, _unescape_value(match[4])))
+        encoded_elements.append(encode_element(0x82, match[1].encode()))
+    encoded_elements.append(encode_element(0x83, _unescape_value(match[4])))
     if match[2]:
-        encoded_elements.append(b"\x84" + boolean(True)[1:])
-    return element(_EXTENSIBLE, *encoded_elements), match.end()
+        encoded_elements.append(b"\x84" + encode_boolean(True)[1:])
+    return encode_element(_EXTENSIBLE, *encoded_elements), match.end()
 
 
 def _unescape_value(value: str) -> bytes:

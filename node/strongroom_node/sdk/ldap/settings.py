@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from strongroom_client.common.tls import Verification, create_client_context
-from strongroom_node.sdk.crypto.certificates import load_certificate, trust
+from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
@@ -134,7 +134,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         context.maximum_version = _VERSIONS[self.tls_max_version]
         try:
             if self.certificate:
-                trust(context, self.certificate)
+                trust_certificates(context, self.certificate)
         except ValueError:
             raise ValueError("failed to parse server tls cert: failed to decode PEM block in the certificate") from None
         if self.client_tls_cert:

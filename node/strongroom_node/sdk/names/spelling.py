@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 
 
 def fold_name(text: str) -> str:
@@ -11,6 +11,7 @@ def fold_name(text: str) -> str:
     return text.lower().replace("\u03c2", "\u03c3")  # `lower` gives the final sigma only at the end of a word
 
 
+@renamed_members(below="with_mount", concerns="may_match_rule", one="canonicalize")
 class Spelling(NamedTuple):
     """The location of a name with several spellings in a path: the segments from `first` up to `last`.
 
@@ -24,18 +25,18 @@ class Spelling(NamedTuple):
     has_slash: bool = False
     mount: str = ""
 
-    def below(self, mount: str) -> "Spelling":
+    def with_mount(self, mount: str) -> "Spelling":
         """Return a copy that applies to full paths, which start with the mount path."""
         depth = mount.count("/")
         last = None if self.last is None else self.last + depth
         return self._replace(first=self.first + depth, last=last, mount=mount)
 
-    def concerns(self, rule: str) -> bool:
+    def may_match_rule(self, rule: str) -> bool:
         """Return whether a policy rule's path could match one of these paths. Most rules are for other mounts."""
         literal = rule.partition("+")[0].removesuffix("*")
         return literal.startswith(self.mount) or self.mount.startswith(literal)
 
-    def one(self, path: str) -> str:
+    def canonicalize(self, path: str) -> str:
         """Return the canonical path. Also accepts the paths of policy rules, with their wildcards.
 
         Only the name changes, so that a rule for `role/App/secret-id` means that path and no other.

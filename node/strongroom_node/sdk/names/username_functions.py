@@ -16,6 +16,7 @@ from strongroom_node import gotemplate
 from strongroom_node.gotemplate.formatting import format_value, sprint
 from strongroom_node.gotemplate.signatures import shallow
 from strongroom_node.gotemplate.times import Time
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.parsing.globs import matches_any
 
 Value = str | int | bool
@@ -29,25 +30,27 @@ class TemplateInvalid(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Given:
+class FunctionInputs:
     """The inputs of template functions: the time in Unix seconds, and a generator of random alphanumeric strings."""
 
     now: float
     random: Callable[[int], str]
 
 
-Function = Callable[[Given, Sequence[Value]], Value]
+Function = Callable[[FunctionInputs, Sequence[Value]], Value]
 
 
-def _create_typed_function(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
+def _create_typed_function(
+    name: str, function: Callable[..., Value], *kinds: type, needs_inputs: bool = False
+) -> Function:
     """Wrap a function so that it accepts only arguments of these types."""
 
-    def call(inputs: Given, arguments: Sequence[Value]) -> Value:
+    def call(inputs: FunctionInputs, arguments: Sequence[Value]) -> Value:
         if tuple(map(type, arguments)) != kinds:
             expected = " and ".join({str: "a text", int: "a number"}[kind] for kind in kinds) or "nothing"
             raise TemplateInvalid(f"{name} of the username template takes {expected}")
         try:
-            value = work(inputs, *arguments) if gets_given else work(*arguments)
+            value = function(inputs, *arguments) if needs_inputs else function(*arguments)
         except TemplateInvalid:
             raise
         except ValueError:
@@ -79,24 +82,24 @@ def _truncate_sha256(length: int, text: str) -> str:
     return raw[: length - 8].decode(errors="ignore") + hashlib.sha256(raw[length - 8 :]).hexdigest()[:8]
 
 
-def _generate_random(inputs: Given, length: int) -> str:
+def _generate_random(inputs: FunctionInputs, length: int) -> str:
     if not 0 < length <= VALUE_CHARACTERS_MAX:
         raise ValueError(length)
     return inputs.random(length)
 
 
-def _generate_uuid(inputs: Given) -> str:
+def _generate_uuid(inputs: FunctionInputs) -> str:
     return str(UUID(bytes=hashlib.sha256(inputs.random(22).encode()).digest()[:16], version=4))
 
 
-def _format_timestamp(inputs: Given, layout: str) -> str:
+def _format_timestamp(inputs: FunctionInputs, layout: str) -> str:
     return Time(round(inputs.now * 1e6) * 1000).format(layout)
 
 
 _VERB: Final = re.compile(r"%(?:%|(-?\d{0,3}(?:\.\d{1,3})?)([svd])|)")
 
 
-def _printf(_given: Given, arguments: Sequence[Value]) -> str:
+def _printf(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
     """Format `%s`, `%v`, `%d` and `%%`. A mistake is an error; Go would write a note about it into the username."""
     left = list(arguments[1:])
 
@@ -118,11 +121,11 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
     return str(_check_length(formatted))
 
 
-def _print(_given: Given, arguments: Sequence[Value]) -> Value:
+def _print(_inputs: FunctionInputs, arguments: Sequence[Value]) -> Value:
     return _check_length(sprint(*arguments))
 
 
-def _slice(_given: Given, arguments: Sequence[Value]) -> str:
+def _slice(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
     match arguments:
         case [str(text), *indexes] if len(indexes) <= 2 and all(type(index) is int for index in indexes):
             raw = text.encode()
@@ -132,7 +135,7 @@ def _slice(_given: Given, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
 
 
-def bind_functions(inputs: Given, calls_max: int) -> dict[str, gotemplate.Function]:
+def bind_functions(inputs: FunctionInputs, calls_max: int) -> dict[str, gotemplate.Function]:
     """Return the functions for one evaluation, which may call them with arguments at most `calls_max` times."""
     calls = itertools.count(1)
 
@@ -159,7 +162,7 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "printf": _printf,
     "print": _print,
     "slice": _slice,
-    "random": _create_typed_function("random", _generate_random, int, gets_given=True),
+    "random": _create_typed_function("random", _generate_random, int, needs_inputs=True),
     "truncate": _create_typed_function("truncate", _truncate, int, str),
     "truncate_sha256": _create_typed_function("truncate_sha256", _truncate_sha256, int, str),
     "uppercase": _create_typed_function("uppercase", str.upper, str),
@@ -172,12 +175,15 @@ FUNCTIONS: Final[dict[str, Function]] = {
     ),
     "hex": _create_typed_function("hex", lambda text: text.encode().hex(), str),
     "decode_hex": _create_typed_function("decode_hex", lambda text: bytes.fromhex(text).decode(), str),
-    "unix_time": _create_typed_function("unix_time", lambda given: str(int(given.now)), gets_given=True),
+    "unix_time": _create_typed_function("unix_time", lambda inputs: str(int(inputs.now)), needs_inputs=True),
     "unix_time_millis": _create_typed_function(
-        "unix_time_millis", lambda given: str(int(given.now * 1000)), gets_given=True
+        "unix_time_millis", lambda inputs: str(int(inputs.now * 1000)), needs_inputs=True
     ),
-    "timestamp": _create_typed_function("timestamp", _format_timestamp, str, gets_given=True),
-    "uuid": _create_typed_function("uuid", _generate_uuid, gets_given=True),
+    "timestamp": _create_typed_function("timestamp", _format_timestamp, str, needs_inputs=True),
+    "uuid": _create_typed_function("uuid", _generate_uuid, needs_inputs=True),
     "glob": _create_typed_function("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
 }
 FUNCTION_NAMES: Final = frozenset({*_BUILTINS, *FUNCTIONS})
+
+
+keep_released_names(__name__, Given="FunctionInputs")

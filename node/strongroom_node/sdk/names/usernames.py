@@ -15,7 +15,7 @@ from typing import Final
 from strongroom_node.gotemplate import Budget, Evaluator, MissingKey, Syntax, TemplateError, parse
 from strongroom_node.gotemplate.nodes import Action, Block, Node, Pipeline, Selector
 from strongroom_node.gotemplate.values import StringMap
-from strongroom_node.sdk.names.username_functions import FUNCTION_NAMES, Given, TemplateInvalid, bind_functions
+from strongroom_node.sdk.names.username_functions import FUNCTION_NAMES, FunctionInputs, TemplateInvalid, bind_functions
 from strongroom_storage.crypto.entropy import random_base62
 
 __all__ = ["TemplateInvalid", "UsernameTemplate"]
@@ -51,7 +51,9 @@ class UsernameTemplate:
     def fill(self, values: Mapping[str, str], now: float, random: Callable[[int], str] = random_base62) -> str:
         """Render the username for these field values. Raises TemplateInvalid if a function rejects its arguments."""
         budget = Budget(_EVALUATION_STEPS_MAX, _OUTPUT_BYTES_MAX)
-        evaluator = Evaluator(self._tree, bind_functions(Given(now, random), STEPS_MAX), budget, MissingKey.ERROR)
+        evaluator = Evaluator(
+            self._tree, bind_functions(FunctionInputs(now, random), STEPS_MAX), budget, MissingKey.ERROR
+        )
         try:
             return evaluator.render(StringMap(values)).encode().decode()
         except TemplateError as error:

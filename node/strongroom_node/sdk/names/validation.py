@@ -17,9 +17,9 @@ _IGNORED_CHARACTERS: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f
 _SHARP_S_MAX: Final = 3
 """Occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
 
-PATH_MARKS: Final = "/+*"
+PATH_METACHARACTERS: Final = "/+*"
 """Characters with a meaning in policy paths. Values that callers choose must not bring them into a templated path."""
-NAME_MARKS: Final = "*?,/+ "
+NAME_METACHARACTERS: Final = "*?,/+ "
 """Characters with a meaning in lists and patterns of names, here and in programs such as SSH clients."""
 
 
@@ -107,6 +107,8 @@ def is_plain(username: str) -> bool:
 
 keep_released_names(
     __name__,
+    PATH_MARKS="PATH_METACHARACTERS",
+    NAME_MARKS="NAME_METACHARACTERS",
     checked_name="validate_name",
     without_accents="strip_accents",
     former_spellings="list_legacy_spellings",

@@ -234,4 +234,4 @@ class RotationScheduler(Generic[R]):
 
     def _get_key(self, name: str) -> str:
         """Return a record's key. A singleton has the empty key, but its task needs a name."""
-        return name if self._records.folder.endswith("/") else ""
+        return name if self._records.prefix.endswith("/") else ""

@@ -1,8 +1,8 @@
 """Crash-safe password rotation for an account in an external system: no crash or outage loses the password.
 
 The next password is stored before it is sent to the external system, and replaces the previous one once a login with it
-succeeds. A rotation that finds a pending password resumes with it. `begin` and `next_step` hold the logic, and `rotate`
-performs the I/O:
+succeeds. A rotation that finds a pending password resumes with it. `start_rotation` and `compute_next_step` hold the
+logic, and `rotate` performs the I/O:
 
     async def rotate_role(engine: DatabaseEngine, name: str) -> float | None:       # a task, see `sdk/tasks.py`
         await rotate(role.passwords, StaticUser(engine, name), engine.system.now)
@@ -18,7 +18,7 @@ from typing import Protocol, assert_never
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members, renamed_parameters
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -32,6 +32,7 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Account {self.username}>"
 
 
+@renamed_members(turn="next_account")
 class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The account that clients read, and any pending change. The engine stores this in one of its own records."""
 
@@ -46,7 +47,7 @@ class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """When `given` was last changed, in Unix seconds."""
 
     @property
-    def turn(self) -> Account:
+    def next_account(self) -> Account:
         """Return the account that is rotated next."""
         return self.other or self.given
 
@@ -64,35 +65,37 @@ class Step(Enum):
     GIVE_UP = auto()
 
 
-class RotationRefused(Exception):
+class RotationRejected(Exception):
     """The external system rejected the password. Retry later; the stored record determines how to resume."""
 
 
-class PasswordRefused(Exception):
+class PasswordRejected(Exception):
     """The external system rejects a new password, or a login with it."""
 
 
-def begin(passwords: Passwords, made: str) -> tuple[Passwords, Step]:
-    """Return the record to store first, and the first step. `made` is a newly generated password."""
+@renamed_parameters(made="new_password")
+def start_rotation(passwords: Passwords, new_password: str) -> tuple[Passwords, Step]:
+    """Return the record to store first, and the first step. `new_password` is a newly generated password."""
     if passwords.next:
         return passwords, Step.LOG_IN  # it may have been set before the node stopped
-    return msgspec.structs.replace(passwords, next=made, refusals=0), Step.SET
+    return msgspec.structs.replace(passwords, next=new_password, refusals=0), Step.SET
 
 
-def next_step(
-    passwords: Passwords, done: Step, now: float, *, is_refused: bool, was_set: bool
+@renamed_parameters(done="completed", is_refused="is_rejected")
+def compute_next_step(
+    passwords: Passwords, completed: Step, now: float, *, is_rejected: bool, was_set: bool
 ) -> tuple[Passwords, Step]:
-    """Return the record to store and the step after `done`. `was_set` says whether this run set the password."""
-    if done is Step.SET and not is_refused:
+    """Return the record to store and the step after `completed`. `was_set` says whether this run set the password."""
+    if completed is Step.SET and not is_rejected:
         return passwords, Step.LOG_IN
-    if done is Step.LOG_IN and not is_refused:
-        changed = Account(username=passwords.turn.username, password=passwords.next)
+    if completed is Step.LOG_IN and not is_rejected:
+        changed = Account(username=passwords.next_account.username, password=passwords.next)
         return Passwords(given=changed, other=passwords.other and passwords.given, changed_at=now), Step.END
-    if done is Step.LOG_IN and not was_set:
+    if completed is Step.LOG_IN and not was_set:
         return passwords, Step.SET
     # A password that the system accepted stays. One that it rejected is discarded: each login with it would count
     # towards a lockout, and a corrected password policy could not replace it.
-    pending = passwords.next if done is Step.LOG_IN else ""
+    pending = passwords.next if completed is Step.LOG_IN else ""
     return msgspec.structs.replace(passwords, next=pending, refusals=passwords.refusals + 1), Step.GIVE_UP
 
 
@@ -106,29 +109,29 @@ class RotationTarget(Protocol):
         """Store `after`, or raise if the stored record is no longer `before`."""
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change the password. PasswordRefused discards it, so raise that only if the account does not have it.
+        """Change the password. PasswordRejected discards it, so raise that only if the account does not have it.
 
         In a resumed rotation, an earlier attempt may have set the password that the system now rejects.
         """
 
     async def log_in(self, username: str, password: str) -> None:
-        """Verify the password by logging in. Raises PasswordRefused."""
+        """Verify the password by logging in. Raises PasswordRejected."""
 
 
 @renamed_parameters(keeper="target")
 async def rotate(passwords: Passwords, target: RotationTarget, now: Callable[[], float]) -> Passwords:
     """Start a rotation or resume the pending one, and return the stored record afterwards.
 
-    Raises RotationRefused.
+    Raises RotationRejected.
     """
     stored = passwords
-    after, step = begin(stored, target.make_password())
+    after, step = start_rotation(stored, target.make_password())
     was_set = False
     while True:
         if after != stored:
             await target.store(stored, after)
             stored = after
-        username, is_refused = stored.turn.username, False
+        username, is_rejected = stored.next_account.username, False
         try:
             match step:
                 case Step.SET:
@@ -139,12 +142,19 @@ async def rotate(passwords: Passwords, target: RotationTarget, now: Callable[[],
                 case Step.END:
                     return stored
                 case Step.GIVE_UP:
-                    raise RotationRefused(f"the new password of {username} was rejected")
+                    raise RotationRejected(f"the new password of {username} was rejected")
                 case _:
                     assert_never(step)
-        except PasswordRefused:
-            is_refused = True
-        after, step = next_step(stored, step, now(), is_refused=is_refused, was_set=was_set)
+        except PasswordRejected:
+            is_rejected = True
+        after, step = compute_next_step(stored, step, now(), is_rejected=is_rejected, was_set=was_set)
 
 
-keep_released_names(__name__, Keeper="RotationTarget")
+keep_released_names(
+    __name__,
+    begin="start_rotation",
+    next_step="compute_next_step",
+    RotationRefused="RotationRejected",
+    PasswordRefused="PasswordRejected",
+    Keeper="RotationTarget",
+)

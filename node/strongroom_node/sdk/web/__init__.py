@@ -14,16 +14,16 @@ from urllib.parse import urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.concurrency.loading import load
-from strongroom_node.sdk.crypto.certificates import trust
+from strongroom_node.sdk.crypto.certificates import trust_certificates
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
-from strongroom_node.sdk.web.response import INSIDE, WebFailed, WebResponse
+from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebFailed, WebResponse
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
 
 __all__ = [
-    "INSIDE",
+    "INTERNAL_ADDRESS_MESSAGE",
     "WebClient",
     "WebFailed",
     "WebResponse",
@@ -52,7 +52,7 @@ def create_tls_context(pem: str) -> ssl.SSLContext:
     """Create a client TLS context that trusts these CAs, or the system's if `pem` is empty. Raises ValueError."""
     context = create_client_context(Verification.FULL, has_own_cas=bool(pem))
     if pem:
-        trust(context, pem)
+        trust_certificates(context, pem)
     return context
 
 

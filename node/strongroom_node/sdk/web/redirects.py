@@ -3,13 +3,16 @@
 from ipaddress import ip_address
 from urllib.parse import SplitResult, urlsplit
 
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 
-def is_redirect(registered: str, asked: str) -> bool:
+
+@renamed_parameters(asked="requested")
+def matches_redirect_uri(registered: str, requested: str) -> bool:
     """Return whether a requested URI matches a registered one. Loopback allows any port (RFC 8252, section 7.3)."""
-    if registered == asked:
+    if registered == requested:
         return True
     try:
-        registered_url, requested_url = urlsplit(registered), urlsplit(asked)
+        registered_url, requested_url = urlsplit(registered), urlsplit(requested)
         _ = requested_url.port
     except ValueError:
         return False
@@ -28,3 +31,6 @@ def _is_loopback(host: str | None) -> bool:
         return host == "localhost" or ip_address(host or "").is_loopback
     except ValueError:
         return False
+
+
+keep_released_names(__name__, is_redirect="matches_redirect_uri")

@@ -38,7 +38,9 @@ class WebResponse:
             raise WebFailed("the response is not JSON") from None
 
 
-INSIDE: Final = "a fetched document refers to a private address, which only the operator may configure"
+INTERNAL_ADDRESS_MESSAGE: Final = (
+    "a fetched document refers to a private address, which only the operator may configure"
+)
 """The WebFailed message for a URL in a document that points into the internal network."""
 
 _TRANSLATED_NETWORKS: Final = tuple(
@@ -58,4 +60,4 @@ def is_public(address: str) -> bool:
     return parsed_address.is_global and not parsed_address.is_multicast
 
 
-keep_released_names(__name__, WebAnswer="WebResponse")
+keep_released_names(__name__, INSIDE="INTERNAL_ADDRESS_MESSAGE", WebAnswer="WebResponse")

@@ -14,7 +14,14 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
-from strongroom_node.sdk.web.response import INSIDE, WebDisconnected, WebFailed, WebResponse, WebTooLarge, is_public
+from strongroom_node.sdk.web.response import (
+    INTERNAL_ADDRESS_MESSAGE,
+    WebDisconnected,
+    WebFailed,
+    WebResponse,
+    WebTooLarge,
+    is_public,
+)
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
@@ -33,7 +40,7 @@ class _PublicAddressResolver(AbstractResolver):
             entry for entry in await self._names.resolve(host, port, family) if is_public(entry["host"])
         ]
         if not resolved_entries:
-            raise WebFailed(INSIDE)
+            raise WebFailed(INTERNAL_ADDRESS_MESSAGE)
         return resolved_entries
 
     async def close(self) -> None:
@@ -50,7 +57,7 @@ async def _create_connector(url: str, named_by: str, proxy: str | None) -> aioht
     except ValueError:
         is_allowed = True  # a name: the resolver decides
     if target_url.scheme != "https" or not is_allowed:
-        raise WebFailed(INSIDE)
+        raise WebFailed(INTERNAL_ADDRESS_MESSAGE)
     if proxy is None:
         return aiohttp.TCPConnector(resolver=_PublicAddressResolver())
     # The proxy resolves the name itself. Still reject names that resolve to internal addresses here. A name that does

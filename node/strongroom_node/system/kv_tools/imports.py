@@ -48,7 +48,7 @@ async def _authorize(
         raise PermissionDenied
     acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
     if (spelling := components.router.find_spelling(path)) is not None:
-        acl, path = await components.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
+        acl, path = await components.acl_resolver.load_spelling(acl, spelling), spelling.canonicalize(path)
     decision, permission = acl.check(operation, path), acl.find_permission(operation, path)
     is_constrained = permission is not None and permission.is_constrained(operation)
     if not decision.allowed or is_constrained or (sudo and not decision.sudo):

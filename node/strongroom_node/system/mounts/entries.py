@@ -256,7 +256,7 @@ def list_ineffective_setting_warnings(components: Components, mount: Mount, fiel
     if settings.get("plugin_version") and mount.plugin_version != RUNNING_VERSION:
         warnings.append(f"plugin_version has no effect: Every mount runs the installed version, {RUNNING_VERSION}.")
     if lockout := settings.get("user_lockout_config"):
-        if components.plugins.find_type(mount.type, is_auth=mount.is_auth).alias_of_login is None:
+        if components.plugins.find_type(mount.type, is_auth=mount.is_auth).get_login_alias is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
         elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
             warnings.append(f"user_lockout_config has unrecognized keys. Valid keys: {', '.join(_LOCKOUT_FIELDS)}.")

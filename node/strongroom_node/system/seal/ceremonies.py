@@ -81,7 +81,11 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         response = await endpoints.handle_ceremony_request(
-            engine.core.seal_manager, method, endpoint, body, is_entitled=await authorize_step(engine, request, family)
+            engine.core.seal_manager,
+            method,
+            endpoint,
+            body,
+            is_authorized=await authorize_step(engine, request, family),
         )
         return None if response is None else Response(data=response, flat=True)
 

@@ -27,7 +27,7 @@ _FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": Str
 
 def require_upgraded_cluster(store: SyncStore) -> None:
     """Raise BadRequest while an older node could become active: its KV writes would never be synced."""
-    if not store.view.all_read(_FORMAT):
+    if not store.view.is_format_readable(_FORMAT):
         raise BadRequest("secret sync needs every node of the cluster to be upgraded first")
 
 

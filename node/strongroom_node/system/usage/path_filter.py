@@ -84,7 +84,7 @@ class PathFilter:
             if match is not None and not match[0].captures:
                 return _PathAccess(is_listable=self.is_mount_visible(mount.path))
             if match is not None and (spelling := route.find_spelling(match[0])) is not None:
-                acl, path = acl.with_spelling(spelling), spelling.one(path)
+                acl, path = acl.with_spelling(spelling), spelling.canonicalize(path)
         folder = get_folder(path)
         if is_explicitly_denied(acl, path) or is_explicitly_denied(acl, folder):
             return _DENIED

@@ -125,7 +125,7 @@ async def test_renewal_follows_the_role(roles):
 
 def test_oversized_role_id_is_not_tracked_for_lockout():
     def alias(role_id):
-        return ENGINE.alias_of_login(Request(Operation.UPDATE, "auth/approle/login", fields={"role_id": role_id}))
+        return ENGINE.get_login_alias(Request(Operation.UPDATE, "auth/approle/login", fields={"role_id": role_id}))
 
     assert alias("web") == "web"
     assert alias("x" * 257) == ""

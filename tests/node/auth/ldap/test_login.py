@@ -194,7 +194,7 @@ async def test_renewal_authenticates_against_the_directory_again(ldap):
 
 async def test_lockout_alias_is_derived_from_valid_usernames_only():
     def alias(name):
-        return ENGINE.alias_of_login(Request(Operation.UPDATE, "auth/ldap/login/x", fields={"username": name}))
+        return ENGINE.get_login_alias(Request(Operation.UPDATE, "auth/ldap/login/x", fields={"username": name}))
 
     assert alias("Ann") == "ann"
     for invalid_name in ("x" * 257, "ann ", "\ud800"):

@@ -185,4 +185,4 @@ async def test_renewal_follows_the_user(users):
 async def test_lockout_alias_is_the_lowercase_username(users):
     fields = next(iter(index_named_paths(login.PATHS).values())).read({"username": "Ann"})
     request = Request(Operation.UPDATE, "auth/userpass/login/Ann", fields=fields)
-    assert ENGINE.alias_of_login(request) == "ann"
+    assert ENGINE.get_login_alias(request) == "ann"

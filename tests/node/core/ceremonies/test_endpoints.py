@@ -93,7 +93,7 @@ async def test_arbitrary_body_gives_a_response_or_a_request_error(unsealed, data
 async def test_unauthenticated_cancel_does_not_end_a_concurrently_started_ceremony(unsealed, path, body):
     """Both requests are submitted before either one runs."""
     _, error = await asyncio.gather(
-        endpoints.handle_ceremony_request(unsealed.seal_manager, "PUT", f"sys/{path}", body, is_entitled=True),
+        endpoints.handle_ceremony_request(unsealed.seal_manager, "PUT", f"sys/{path}", body, is_authorized=True),
         endpoints.handle_ceremony_request(unsealed.seal_manager, "DELETE", f"sys/{path}"),
         return_exceptions=True,
     )
@@ -112,7 +112,9 @@ async def test_only_a_ceremony_without_a_token_is_replaced_and_only_by_one_with_
     """Both requests are submitted before either one runs, so the check under the lock decides."""
     first, second = await asyncio.gather(
         *(
-            endpoints.handle_ceremony_request(unsealed.seal_manager, "PUT", f"sys/{path}", body, is_entitled=has_token)
+            endpoints.handle_ceremony_request(
+                unsealed.seal_manager, "PUT", f"sys/{path}", body, is_authorized=has_token
+            )
             for has_token in (first_has_token, second_has_token)
         ),
         return_exceptions=True,
@@ -126,7 +128,7 @@ async def test_only_a_ceremony_without_a_token_is_replaced_and_only_by_one_with_
 async def test_verification_of_a_rekey_with_a_token_cannot_be_restarted_without_one(unsealed, has_token):
     body = {"secret_shares": 2, "secret_threshold": 2, "require_verification": True}
     started = await endpoints.handle_ceremony_request(
-        unsealed.seal_manager, "PUT", "sys/rekey/init", body, is_entitled=has_token
+        unsealed.seal_manager, "PUT", "sys/rekey/init", body, is_authorized=has_token
     )
     for key in unsealed.keys[:3]:
         response = await unsealed.request("PUT", "rekey/update", {"key": key, "nonce": started["nonce"]})

@@ -26,7 +26,7 @@ def system(metrics, clock):
 
 
 def call_system(system, error=None):
-    with system.asking("make"):
+    with system.track_call("make"):
         if error is not None:
             raise error
 
@@ -87,10 +87,10 @@ async def test_cancelled_call_does_not_change_the_state(system):
 
 
 def test_waiting_requests_are_bounded_and_counted(system, metrics):
-    contexts = [system.waiting() for _ in range(QUEUED_MAX)]
+    contexts = [system.track_waiting() for _ in range(QUEUED_MAX)]
     for context in contexts:
         context.__enter__()
-    with pytest.raises(Unavailable, match="is overloaded"), system.waiting():
+    with pytest.raises(Unavailable, match="is overloaded"), system.track_waiting():
         pass
     for context in contexts:
         context.__exit__(None, None, None)

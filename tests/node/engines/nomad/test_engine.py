@@ -65,7 +65,7 @@ class TestFakeNomad(NomadSuite):
             assert message in str(await node.expect_error("update", f"nomad/{path}", "root", fields))
 
     async def test_connection_is_rejected_while_an_older_node_is_in_the_cluster(self, node, fake, monkeypatch):
-        monkeypatch.setattr(StorageView, "all_read", lambda _view, number: number <= 3)
+        monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= 3)
         error = await node.expect_error("update", "nomad/config/access", "root", {"address": fake.address})
         assert "upgrade" in str(error)
         assert fake.paths() == []

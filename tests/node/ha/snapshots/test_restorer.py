@@ -364,7 +364,7 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
 
 def list_record_indexes(node) -> set[int]:
     barrier = node.core.components.barrier
-    return {barrier.whole.index_of(path) for path in barrier.whole.walk()}
+    return {barrier.root_view.index_of(path) for path in barrier.root_view.walk()}
 
 
 async def test_last_change_before_a_restore_is_not_served_from_a_cache(tmp_path):

@@ -8,7 +8,7 @@ from strongroom_node.sdk.concurrency.background import BackgroundTasks
 async def test_name_is_present_until_all_of_its_tasks_finish():
     running, gates = BackgroundTasks(), [asyncio.Event(), asyncio.Event()]
     for gate in gates:
-        running.begin("one", gate.wait())
+        running.spawn("one", gate.wait())
     assert "one" in running
     gates[0].set()
     await asyncio.sleep(0)
@@ -30,7 +30,7 @@ async def test_stop_waits_until_cancelled_work_has_cleaned_up():
             await asyncio.sleep(0)
             ended.append(True)
 
-    running.begin("work", work())
+    running.spawn("work", work())
     await asyncio.sleep(0)
     await running.stop()
     assert ended == [True]

@@ -33,7 +33,7 @@ def decode_pixels(png):
 
 def test_png_has_the_requested_size_and_a_centered_code():
     code = qr.encode("otpauth://")
-    rows = decode_pixels(qr.png("otpauth://", 100))
+    rows = decode_pixels(qr.render_png("otpauth://", 100))
     assert {len(rows), *map(len, rows)} == {100}
     scale, margin = 3, 18  # (100 - 21 * 3) // 2
     assert [[int(rows[margin + y * scale][margin + x * scale]) for x in range(21)] for y in range(21)] == [
@@ -43,9 +43,9 @@ def test_png_has_the_requested_size_and_a_centered_code():
 
 
 def test_text_length_and_image_size_are_limited():
-    with pytest.raises(qr.QRImpossible, match="holds 666 bytes"):
+    with pytest.raises(qr.QRCapacityExceeded, match="holds 666 bytes"):
         qr.encode("x" * 667)
     for size in (-1, 1, 28, qr.PIXELS_MAX + 1):
-        with pytest.raises(qr.QRImpossible, match="between 29 and 2048"):
-            qr.png("x", size)
-    assert len(decode_pixels(qr.png("x", 29))) == 29
+        with pytest.raises(qr.QRCapacityExceeded, match="between 29 and 2048"):
+            qr.render_png("x", size)
+    assert len(decode_pixels(qr.render_png("x", 29))) == 29

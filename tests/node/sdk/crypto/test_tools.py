@@ -12,7 +12,7 @@ from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.path import PathTable
 from strongroom_node.sdk.request import Operation, Request
 
-TABLE = PathTable(tools.tool_paths("tools/"))
+TABLE = PathTable(tools.declare_tool_paths("tools/"))
 HELLO = "aGVsbG8="
 
 

@@ -30,13 +30,13 @@ def test_codes_match_the_rfc_6238_vectors(time, codes):
     for (algorithm, seed), code in zip(SEEDS.items(), codes.split(), strict=True):
         totp = TOTP(secret=seed, algorithm=algorithm, digits=8)
         assert totp.code(totp.counter(time)) == code
-        assert totp.periods_of(code, time) == {time // 30}
+        assert totp.find_periods(code, time) == {time // 30}
 
 
 def test_skew_accepts_one_period_before_and_after():
     totp = TOTP(secret=SEEDS["SHA1"])
     code = totp.code(100)
-    assert [totp.periods_of(code, 30 * period) for period in (98, 99, 100, 101, 102)] == [
+    assert [totp.find_periods(code, 30 * period) for period in (98, 99, 100, 101, 102)] == [
         set(),
         {100},
         {100},
@@ -44,19 +44,19 @@ def test_skew_accepts_one_period_before_and_after():
         set(),
     ]
     exact = TOTP(secret=SEEDS["SHA1"], skew=0)
-    assert [bool(exact.periods_of(code, 30 * period)) for period in (99, 100, 101)] == [False, True, False]
-    assert totp.periods_of(totp.code(0), 0) == {0}
+    assert [bool(exact.find_periods(code, 30 * period)) for period in (99, 100, 101)] == [False, True, False]
+    assert totp.find_periods(totp.code(0), 0) == {0}
 
 
 def test_malformed_code_matches_no_period():
     totp = TOTP(secret=SEEDS["SHA1"])
-    assert not any(totp.periods_of(code, 0) for code in ("", "٧٥٥٢٢٤", "\ud800", "755224\0", "x" * 100_000))
+    assert not any(totp.find_periods(code, 0) for code in ("", "٧٥٥٢٢٤", "\ud800", "755224\0", "x" * 100_000))
 
 
 def test_invalid_totp_settings_are_rejected():
     for wrong in ({"digits": 7}, {"algorithm": "MD5"}, {"period": 0}, {"skew": 2}, {"secret": b""}):
         with pytest.raises(BadRequest):
-            TOTP(**{"secret": b"x", **wrong}).checked()
+            TOTP(**{"secret": b"x", **wrong}).validate()
 
 
 def test_url_escapes_the_issuer_and_account():

@@ -6,17 +6,17 @@ from contextlib import asynccontextmanager
 import pytest
 from support.servers.loopback import LoopbackServer
 
-from strongroom_node.sdk.ldap.ber import SEQUENCE, element, integer
+from strongroom_node.sdk.ldap.ber import SEQUENCE, encode_element, encode_integer
 
 
 def message(number, *elements):
     """Encode a response to the request with this message ID."""
-    return element(SEQUENCE, integer(number), *elements)
+    return encode_element(SEQUENCE, encode_integer(number), *elements)
 
 
 def success(tag):
     """Encode a successful result."""
-    return element(tag, b"\x0a\x01\x00", b"\x04\x00", b"\x04\x00")
+    return encode_element(tag, b"\x0a\x01\x00", b"\x04\x00", b"\x04\x00")
 
 
 async def close_and_wait(*connections):

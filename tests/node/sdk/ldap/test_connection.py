@@ -7,7 +7,7 @@ import pytest
 from support.servers.slapd import ADMIN, ADMIN_PASSWORD, BASE, PEOPLE
 
 from strongroom_node.sdk.ldap import connection as module
-from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, SET, element, integer
+from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, SET, encode_element, encode_integer
 from strongroom_node.sdk.ldap.connection import (
     Connection,
     DirectoryDisconnected,
@@ -73,10 +73,16 @@ async def test_paged_search_returns_all_entries_within_the_limits(connection, mo
 def encode_entry(number, **attributes):
     """Encode a search response as Active Directory sends it: the entry and the result in one segment."""
     listed = (
-        element(SEQUENCE, element(OCTETS, name.encode()), element(SET, *(element(OCTETS, b"%d" % v) for v in values)))
+        encode_element(
+            SEQUENCE,
+            encode_element(OCTETS, name.encode()),
+            encode_element(SET, *(encode_element(OCTETS, b"%d" % v) for v in values)),
+        )
         for name, values in attributes.items()
     )
-    encoded = message(number, element(0x64, element(OCTETS, b"CN=Ann"), element(SEQUENCE, *listed)))
+    encoded = message(
+        number, encode_element(0x64, encode_element(OCTETS, b"CN=Ann"), encode_element(SEQUENCE, *listed))
+    )
     return encoded + message(number, success(0x65))
 
 
@@ -154,8 +160,8 @@ async def test_plaintext_after_the_starttls_response_is_rejected(scripted):
         b"\x30\x84\x7f\xff\xff\xff",
         b"\x30\x00",
         message(1, success(0x65)),
-        message(1, element(0x61)),
-        message(1, element(0x61, element(SEQUENCE))),
+        message(1, encode_element(0x61)),
+        message(1, encode_element(0x61, encode_element(SEQUENCE))),
         message(1, b"\x61\x05abc"),
         message(7, success(0x61)),
         message(0, success(0x78)),
@@ -189,4 +195,4 @@ async def test_closed_connection_raises_disconnected(scripted):
 
 
 def test_integer_with_the_high_bit_set_gets_a_leading_zero():
-    assert integer(128) == b"\x02\x02\x00\x80"
+    assert encode_integer(128) == b"\x02\x02\x00\x80"

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes
-from strongroom_node.sdk.rotation.passwords import Account, PasswordRefused, Passwords, RotationRefused, rotate
+from strongroom_node.sdk.rotation.passwords import Account, PasswordRejected, Passwords, RotationRejected, rotate
 
 
 class Stopped(Exception):
@@ -36,7 +36,7 @@ class Users:
         if event == "stop":
             raise Stopped
         if event == "refuse":
-            raise PasswordRefused
+            raise PasswordRejected
         self.external[username] = password
         if event == "stop after":
             raise Stopped
@@ -45,7 +45,7 @@ class Users:
         if self._next_event().startswith("stop"):
             raise Stopped
         if self.external.get(username) != password:
-            raise PasswordRefused
+            raise PasswordRejected
 
     def accepts(self, account, *other_passwords):
         return self.external.get(account.username) in (account.password, *other_passwords)
@@ -55,7 +55,7 @@ async def run(users, times):
     for _ in range(times):
         try:
             users.stored = await rotate(users.stored, users, lambda: 7.0)
-        except (Stopped, RotationRefused):
+        except (Stopped, RotationRejected):
             continue
 
 
@@ -97,7 +97,7 @@ async def test_alternating_user_stays_valid_until_the_second_rotation(script):
 
 async def test_a_rejected_password_is_discarded():
     users = Users(ONE, ["", "refuse"])
-    with pytest.raises(RotationRefused, match="of app was rejected"):
+    with pytest.raises(RotationRejected, match="of app was rejected"):
         await rotate(users.stored, users, lambda: 0.0)
     assert (users.stored.next, users.stored.refusals) == ("", 1)
     assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p2"
@@ -111,7 +111,7 @@ def test_repr_omits_the_passwords():
 async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
     class Unverifiable(Users):
         async def log_in(self, username, password):
-            raise PasswordRefused
+            raise PasswordRejected
 
     users = Unverifiable(ONE)
     for _ in range(4):

@@ -118,7 +118,7 @@ async def test_requests_use_the_proxy_from_the_environment(server, monkeypatch):
 @pytest.mark.parametrize("url", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
 async def test_url_from_a_document_cannot_reach_internal_addresses_through_a_proxy(server, monkeypatch, url):
     monkeypatch.setenv("HTTPS_PROXY", server.address)
-    with pytest.raises(web.WebFailed, match=web.INSIDE):
+    with pytest.raises(web.WebFailed, match=web.INTERNAL_ADDRESS_MESSAGE):
         await web.send_request("GET", url, named_by="https://issuer.example/x")
     assert server.asked == []
 

@@ -1,6 +1,6 @@
 import pytest
 
-from strongroom_node.sdk.web.redirects import is_redirect
+from strongroom_node.sdk.web.redirects import matches_redirect_uri
 
 
 @pytest.mark.parametrize(
@@ -22,9 +22,9 @@ from strongroom_node.sdk.web.redirects import is_redirect
     ],
 )
 def test_redirect_uri_must_match_except_for_a_loopback_port(registered, requested, is_same):
-    assert is_redirect(registered, requested) is is_same
+    assert matches_redirect_uri(registered, requested) is is_same
 
 
 def test_a_backslash_cannot_hide_another_host():
-    assert not is_redirect("http://[::1]/callback", "http://example.com\\[::1]/callback")
-    assert not is_redirect("http://[::1]/callback", "http://[::1]\\example.com/callback")
+    assert not matches_redirect_uri("http://[::1]/callback", "http://example.com\\[::1]/callback")
+    assert not matches_redirect_uri("http://[::1]/callback", "http://[::1]\\example.com/callback")

@@ -150,7 +150,7 @@ async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_
     await node.request("update", "sys/mounts/db", type="rotating")
     await node.request("update", "db/role")
     with monkeypatch.context() as older_node:
-        older_node.setattr(components.barrier, "all_read", lambda number: number < 3)
+        older_node.setattr(components.barrier, "is_format_readable", lambda number: number < 3)
         mount = await disable(node, "db")
         older_node.setattr(components.mounts.trash, "contains", lambda _accessor: False)
         node.time += 30

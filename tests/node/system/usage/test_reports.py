@@ -117,7 +117,7 @@ async def test_stale_warns_if_reads_were_counted_without_their_paths(node, monke
 
 async def test_counting_begins_only_when_every_node_counts(node, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(node.core.store.barrier, "all_read", lambda number: number < 3)
+        patch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 3)
         await write_secrets(node, "db")
         response = await report(node, "stale")
     assert response.data["counting_began"] is None

@@ -5,7 +5,7 @@ import ssl
 
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.engines.database.plugins.port import TLSFiles
-from strongroom_node.sdk.crypto.certificates import load_certificate, trust
+from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -23,7 +23,7 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
     context = create_client_context(verification, has_own_cas=bool(files.authority), minimum_version=None)
     try:
         if files.authority:
-            trust(context, files.authority)
+            trust_certificates(context, files.authority)
         if files.certificate:
             load_certificate(context, files.certificate, files.key)
     except ValueError:

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.records import Entity
-from strongroom_node.sdk.crypto.qr import QRImpossible, png
+from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
@@ -46,8 +46,8 @@ async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: En
     url, barcode = secret.url(settings.issuer, entity.id), b""
     if settings.qr_size:
         try:
-            barcode = await engine.system.run_blocking(png, url, settings.qr_size)
-        except QRImpossible as error:
+            barcode = await engine.system.run_blocking(render_png, url, settings.qr_size)
+        except QRCapacityExceeded as error:
             raise BadRequest(f"{error}: change qr_size of the MFA method, or set it to 0 for no QR code") from None
     if not await mfa.add_secret(method.id, entity.id, secret):
         return _warn_secret_exists(method)

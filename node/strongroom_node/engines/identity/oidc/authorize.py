@@ -18,8 +18,8 @@ from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, plain
-from strongroom_node.sdk.web.redirects import is_redirect
+from strongroom_node.sdk.response import Response, build_plain_response
+from strongroom_node.sdk.web.redirects import matches_redirect_uri
 
 CODE: Final = "code"
 TEXT_CHARACTERS_MAX: Final = 4096
@@ -40,7 +40,7 @@ async def authorize(engine: IdentityEngine, request: Request) -> Response | None
     with engine.store.oidc.transaction() as tx:
         code = grants.issue_grant(tx, CODE, grant, get_unix_time(engine) + grants.CODE_TTL_SECONDS)
     await tx.commit()
-    return plain({"code": code, "state": state})
+    return build_plain_response({"code": code, "state": state})
 
 
 def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
@@ -53,7 +53,7 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
     redirect_uri = request.get("redirect_uri", "")
     if not redirect_uri:
         raise build_invalid_request_error("redirect_uri parameter is required")
-    if not any(is_redirect(registered, redirect_uri) for registered in client.redirect_uris):
+    if not any(matches_redirect_uri(registered, redirect_uri) for registered in client.redirect_uris):
         raise OAuthError("invalid_redirect_uri", "redirect_uri is not allowed for the client")
     for unsupported_field in ("request", "request_uri"):
         if unsupported_field in request.data:

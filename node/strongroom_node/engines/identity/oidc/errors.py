@@ -1,6 +1,6 @@
 """OAuth 2.0 error responses (RFC 6749), which do not use Vault's response envelope."""
 
-from strongroom_node.sdk.response import Response, plain
+from strongroom_node.sdk.response import Response, build_plain_response
 
 
 class OAuthError(Exception):
@@ -15,7 +15,9 @@ class OAuthError(Exception):
         body = {"error": self.error, "error_description": self.description}
         if state is not None:
             body["state"] = state
-        return plain(body, self.status, {"WWW-Authenticate": authenticate} if self.status == 401 else None)
+        return build_plain_response(
+            body, self.status, {"WWW-Authenticate": authenticate} if self.status == 401 else None
+        )
 
 
 def build_invalid_request_error(description: str) -> OAuthError:

@@ -20,7 +20,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, encode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, plain
+from strongroom_node.sdk.response import Response, build_plain_response
 
 ACCESS: Final = "access"
 _GRANT_TYPE: Final = "authorization_code"
@@ -83,7 +83,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
         "id_token": id_token,
         "expires_in": client.access_token_ttl,
     }
-    return plain(token_response, headers={"Pragma": "no-cache"})
+    return build_plain_response(token_response, headers={"Pragma": "no-cache"})
 
 
 def _authenticate_client(engine: IdentityEngine, request: Request) -> OIDCClient:
@@ -158,7 +158,7 @@ async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response 
     """Return the user's claims to the holder of an access token (OpenID Connect Core 1.0, section 5.3)."""
     try:
         grant, client = _resolve_access_token(engine, request)
-        return plain(_build_claims(engine, grant, client, get_unix_time(engine)))
+        return build_plain_response(_build_claims(engine, grant, client, get_unix_time(engine)))
     except OAuthError as error:
         challenge_header = f'Bearer error="{error.error}",error_description="{error.description}"'
         return error.to_response(authenticate=challenge_header)

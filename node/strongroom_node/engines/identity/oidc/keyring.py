@@ -46,7 +46,7 @@ class LoadedNamedKey:
 
 def find_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey | None:
     """Return a named key, or None if it does not exist."""
-    return engine.store.oidc.get_checked(KEYS.folder + name, LoadedNamedKey)
+    return engine.store.oidc.get_checked(KEYS.prefix + name, LoadedNamedKey)
 
 
 def require_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey:
@@ -78,7 +78,7 @@ async def generate_key_pairs(engine: IdentityEngine, algorithm: str, count: int)
 
 async def ensure_default_key(engine: IdentityEngine, name: str) -> None:
     """Create the default key if `name` refers to it and it does not exist yet."""
-    if name != DEFAULT or engine.store.oidc.index_of(KEYS.folder + DEFAULT):
+    if name != DEFAULT or engine.store.oidc.index_of(KEYS.prefix + DEFAULT):
         return
     signing_key, next_key = await generate_key_pairs(engine, DEFAULT_ALGORITHM, 2)
     with engine.store.oidc.transaction() as tx:

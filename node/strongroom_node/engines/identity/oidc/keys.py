@@ -24,7 +24,7 @@ VERIFICATIONS_MAX: Final = 10
 
 _DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
 _API_KEYS: Final = Records(
-    KEYS.folder, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=sync_key_change, **RECORD_OPTIONS
+    KEYS.prefix, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=sync_key_change, **RECORD_OPTIONS
 )
 """The keys as the API presents them: the default key appears even before it is generated."""
 

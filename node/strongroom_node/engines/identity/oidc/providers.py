@@ -18,7 +18,7 @@ from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, listing, plain
+from strongroom_node.sdk.response import Response, build_plain_response, listing
 
 
 def find_provider(engine: IdentityEngine, name: str) -> OIDCProvider | None:
@@ -101,7 +101,7 @@ async def read_discovery_document(engine: IdentityEngine, request: Request) -> R
     name, provider = _require_provider(engine, request)
     issuer_url = build_issuer_url(engine, name, provider)
     page = issuer_url.replace("/v1/", "/ui/vault/", 1)
-    return plain(
+    return build_plain_response(
         {
             "issuer": issuer_url,
             "jwks_uri": f"{issuer_url}/.well-known/keys",
@@ -129,7 +129,9 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
     used = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
     now = keyring.get_unix_time(engine)
     keys = (keyring.find_named_key(engine, name) for name in sorted(used))  # one may be deleted between slices
-    return plain({"keys": [public for key in keys if key is not None for public in key.iter_public_keys(now)]})
+    return build_plain_response(
+        {"keys": [public for key in keys if key is not None for public in key.iter_public_keys(now)]}
+    )
 
 
 _NAME: Final = Text("Name of the provider.")

@@ -17,7 +17,7 @@ from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, plain
+from strongroom_node.sdk.response import Response, build_plain_response
 from strongroom_storage.crypto.entropy import random_base62
 
 _CLIENT_ID_CHARACTERS: Final = 26
@@ -96,8 +96,8 @@ async def introspect(engine: IdentityEngine, request: Request) -> Response | Non
     try:
         _validate_token(engine, str(request.get("token", "")), str(request.get("client_id", "")))
     except TokenInvalid as error:
-        return plain({"active": False, "error": str(error)})
-    return plain({"active": True})
+        return build_plain_response({"active": False, "error": str(error)})
+    return build_plain_response({"active": True})
 
 
 def _validate_token(engine: IdentityEngine, text: str, client_id: str) -> None:
@@ -138,7 +138,7 @@ def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
 async def read_discovery_document(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the discovery document, which points to the public keys."""
     issuer = _resolve_issuer(engine)
-    return plain(
+    return build_plain_response(
         {
             "issuer": issuer,
             "jwks_uri": f"{issuer}/.well-known/keys",
@@ -151,7 +151,7 @@ async def read_discovery_document(engine: IdentityEngine, _request: Request) -> 
 
 async def read_jwks(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the public keys as a JWK set (RFC 7517, section 5)."""
-    return plain({"keys": _list_public_keys(engine)})
+    return build_plain_response({"keys": _list_public_keys(engine)})
 
 
 PATHS = (

@@ -33,7 +33,7 @@ async def read_account(engine: PKIEngine, request: Request) -> Response | None:
     """Return an account with its orders."""
     key_id = request.fields["keyid"]
     data = _describe_account(key_id, _load_account(engine.view, key_id))
-    order_ids = engine.view.list_page(f"{ORDERS.folder}{key_id}/", limit=ORDERS_LISTED_MAX + 1)
+    order_ids = engine.view.list_page(f"{ORDERS.prefix}{key_id}/", limit=ORDERS_LISTED_MAX + 1)
     orders = []
     for order_id in order_ids[:ORDERS_LISTED_MAX]:
         if (order := ORDERS.get(engine.view, f"{key_id}/{order_id}")) is not None:

@@ -218,7 +218,7 @@ async def read_order(call: ACMERequest) -> Response:
 
 async def list_orders(call: ACMERequest) -> Response:
     """List the URLs of the account's orders."""
-    names = call.engine.view.list_page(f"{ORDERS.folder}{call.account_id}/", limit=OPEN_ORDERS_MAX)
+    names = call.engine.view.list_page(f"{ORDERS.prefix}{call.account_id}/", limit=OPEN_ORDERS_MAX)
     return build_json_response(call, {"orders": [f"{call.base}/order/{name}" for name in names]})
 
 

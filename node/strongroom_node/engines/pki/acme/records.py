@@ -166,7 +166,7 @@ def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, 
     Returns the account IDs scanned and the number deleted. An unknown expiry is set to `max_ttl` seconds from now, the
     maximum certificate TTL.
     """
-    names, removed = tx.walk(ACCOUNTS.folder.rstrip("/"), after, ACCOUNTS_MAX), 0
+    names, removed = tx.walk(ACCOUNTS.prefix.rstrip("/"), after, ACCOUNTS_MAX), 0
     for name in names:
         account = ACCOUNTS.get(tx, name)
         if account is None:
@@ -188,7 +188,7 @@ async def delete_due_records(engine: PKIEngine) -> float:
             keys = [key for key in tx.walk(DUE.rstrip("/"), limit=DUE_MAX) if key < last]
             for key in keys:
                 path = PREFIX + key.partition("/")[2]
-                if path.startswith(ACCOUNTS.folder) and (account := ACCOUNTS.get(tx, path[len(ACCOUNTS.folder) :])):
+                if path.startswith(ACCOUNTS.prefix) and (account := ACCOUNTS.get(tx, path[len(ACCOUNTS.prefix) :])):
                     tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
                 tx.delete(DUE + key)
                 tx.delete(path)

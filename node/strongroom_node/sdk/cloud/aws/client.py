@@ -72,7 +72,7 @@ def describe_aws_error(error: AWSErrorResponse) -> str:
     return f"{error.messages[0]}: {error.reason}" if error.reason else error.messages[0]
 
 
-def endpoint_url(endpoint: str) -> str:
+def build_endpoint_url(endpoint: str) -> str:
     """Return the URL of a configured endpoint. A missing scheme means HTTPS, as in AWS' SDK."""
     return endpoint if not endpoint or "://" in endpoint else f"https://{endpoint}"
 
@@ -81,7 +81,7 @@ def check_endpoint(field: str, endpoint: str) -> None:
     """Raise BadRequest, naming the field, unless an endpoint is empty, a host or an HTTP URL."""
     try:
         if endpoint:
-            web.parse_base_url(endpoint_url(endpoint))
+            web.parse_base_url(build_endpoint_url(endpoint))
     except ValueError as error:
         raise BadRequest(f"{field} is {error}") from error
 
@@ -112,7 +112,7 @@ class AWS:
 
     async def call(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
         """Sign and send one call. Raises AWSErrorResponse, or AWSUnavailable if there is no usable response."""
-        url = endpoint_url(url)
+        url = build_endpoint_url(url)
         body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
         headers = sign_request(self.keys, service, region, url, body, self._now())
         return await send(url, headers, body, action, max_retries=self._max_retries)
@@ -130,7 +130,7 @@ class AWS:
         client: web.WebClient,
     ) -> dict[str, Any]:
         """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable."""
-        url, body = endpoint_url(url), msgspec.json.encode(parameters)
+        url, body = build_endpoint_url(url), msgspec.json.encode(parameters)
         protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{service}.{action}"}
         headers = sign_request(self.keys, service, region, url, body, self._now(), protocol)
         try:
@@ -251,6 +251,7 @@ def _parse_xml(body: bytes) -> ET.Element | None:
 
 keep_released_names(
     __name__,
+    endpoint_url="build_endpoint_url",
     AWSAway="AWSUnavailable",
     AWSRefused="AWSErrorResponse",
     place_of="resolve_endpoint",

@@ -13,6 +13,7 @@ import msgspec
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse, describe_aws_error, list_members
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.path import Path, Where
@@ -25,7 +26,7 @@ from strongroom_storage.transaction import Transaction
 KEYS_MAX: Final = 2
 """The AWS limit on access keys per user."""
 
-KEY_TRIES: Final = 8
+KEY_ATTEMPTS: Final = 8
 KEY_POLL_SECONDS: Final = 1.0
 """A new key is tried this often, at this interval. AWS usually accepts it within seconds."""
 
@@ -54,7 +55,7 @@ class RootKeyEngine(Engine, ABC):
 
     async def wait_for_key(self, keys: AWSKeys, *calls: tuple[str, str]) -> bool:
         """Wait some seconds until AWS accepts a new key for each service and action, and return whether it does."""
-        for _ in range(KEY_TRIES):
+        for _ in range(KEY_ATTEMPTS):
             try:
                 for service, action in calls:
                     await self.call_with_key(keys, service, action)
@@ -96,7 +97,7 @@ class AccessKeyRotation(RootRotation[KeyRotation]):
     async def create_key(self) -> KeyRotation:
         """Create the user's second access key. Raises BadRequest if no key can be created."""
         engine = self._engine
-        root, path = engine.root_key, engine.root_records.folder
+        root, path = engine.root_key, engine.root_records.prefix
         if not root.access_key:
             raise BadRequest("Cannot call config/rotate-root when either access_key or secret_key is empty")
         try:
@@ -167,3 +168,6 @@ PATHS = (
         help="Replace the configured access key with one that only this cluster knows.",
     ),
 )
+
+
+keep_released_names(__name__, KEY_TRIES="KEY_ATTEMPTS")

@@ -93,7 +93,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         credentials = client.credentials
         if credentials.client_secret != config.client_secret:
             raise BadRequest("AZURE_CLIENT_SECRET overrides the configured secret, so a new one would not be used")
-        with self.system.connection().asking("make"):
+        with self.system.connection().track_call("make"):
             path = f"/applications(appId={quote_segment(quote_odata(credentials.client_id))})"
             application = await client.call_graph("GET", path, operation="read the application")
         passwords, now = azure_passwords.parse_passwords(application), self.system.now()
@@ -109,7 +109,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
             expires_at=now + (config.root_password_ttl or ROOT_PASSWORD_TTL_SECONDS),
         )
         await self.record_attempt(change)
-        with self.system.connection().asking("make"):
+        with self.system.connection().track_call("make"):
             add = partial(self._add_password, client, change)
             password = await azure_passwords.retry_addition(client, add, is_pending=azure_passwords.is_conflict)
         return replace(change, key_id=password.key_id, secret=password.secret, has_duplicates=password.has_duplicates)

@@ -31,7 +31,7 @@ def _read_key(fields: JSONFields) -> StoredTOTPKey:
             algorithm=fields.choice("algorithm", _ALGORITHMS),
             digits=fields.integer("digits"),
             skew=fields.integer("skew"),
-        ).checked()
+        ).validate()
     key = StoredTOTPKey(totp=totp, issuer=fields.text("issuer"), account=fields.text("account_name"))
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
         raise Omitted(f"its issuer or account_name has more than {LABEL_CHARACTERS_MAX} characters")

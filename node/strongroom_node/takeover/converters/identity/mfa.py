@@ -188,7 +188,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
             key = inline_key if record is None else item.read_json(record).text("key")
             if not key:
                 raise Obsolete  # a merge in Vault moves the settings but not the key, so no code was accepted
-            seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_code_settings(fields)).checked()
+            seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_code_settings(fields)).validate()
             tx = item.tx.at(namespace.components.identity.mfa.view)
             tx.put(f"{records.SECRET}{method_id}/{entity_id}", records.encode(seed))
 

@@ -61,7 +61,7 @@ def _convert_table(
     mount: SourceMount, prefix: str, table: Records[T], read: Callable[[SourceMount, Item, JSONFields], T]
 ) -> None:
     for record in mount.scan(prefix):
-        with mount.item(f"oidc/{table.folder}{record.name}", f"oidc_{table.folder[:-1]}s") as item:
+        with mount.item(f"oidc/{table.prefix}{record.name}", f"oidc_{table.prefix[:-1]}s") as item:
             converted = read(mount, item, item.read_json(record))
             with omit_on_error("a key, scope or assignment that it uses is missing or omitted"):
                 table.put(item.tx.at(mount.namespace.components.identity.oidc), record.name, None, converted)

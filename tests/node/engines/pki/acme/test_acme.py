@@ -406,9 +406,9 @@ async def test_new_order_does_not_read_earlier_orders(client, monkeypatch):
     monkeypatch.setattr(orders, "OPEN_ORDERS_MAX", 1)
     await obtain_certificate(client, "a.test")
     prefixes_read, get = [], Records.get
-    monkeypatch.setattr(Records, "get", lambda self, *which: prefixes_read.append(self.folder) or get(self, *which))
+    monkeypatch.setattr(Records, "get", lambda self, *which: prefixes_read.append(self.prefix) or get(self, *which))
     assert (await client.order("a.test"))[0] == 201
-    assert orders.ORDERS.folder not in prefixes_read
+    assert orders.ORDERS.prefix not in prefixes_read
 
 
 async def test_redirect_to_an_invalid_hostname_is_an_acme_problem():

@@ -74,7 +74,7 @@ async def test_rekey_deletes_the_old_keys(tmp_path):
     token = build_batch_token(storage)
     async with taken_over(storage, tmp_path) as node:
         assert node.core.components.tokens.lookup(token)
-        send = partial(handle_ceremony_request, node.core.seal_manager, "PUT", is_entitled=True)
+        send = partial(handle_ceremony_request, node.core.seal_manager, "PUT", is_authorized=True)
         nonce = (await send("sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
         for share in storage.shares[:2]:
             await send("sys/rekey/update", {"key": share, "nonce": nonce})

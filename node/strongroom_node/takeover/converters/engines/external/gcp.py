@@ -46,11 +46,11 @@ def convert(mount: SourceMount) -> None:
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)
     for records in (ROLESETS, STATIC_ACCOUNTS):
-        for record in mount.scan(records.folder):
-            with mount.item(records.folder + record.name, "roles") as item:
+        for record in mount.scan(records.prefix):
+            with mount.item(records.prefix + record.name, "roles") as item:
                 _convert_managed_account(item, records, validate_name(record.name), item.read_json(record))
-    for record in mount.scan(IMPERSONATED_ACCOUNTS.folder):
-        with mount.item(IMPERSONATED_ACCOUNTS.folder + record.name, "roles") as item:
+    for record in mount.scan(IMPERSONATED_ACCOUNTS.prefix):
+        with mount.item(IMPERSONATED_ACCOUNTS.prefix + record.name, "roles") as item:
             account = _read_impersonated_account(item.read_json(record))
             IMPERSONATED_ACCOUNTS.put(item.tx, validate_name(record.name), None, account)
     omit_wal(mount, "RoleSet", "StaticAccount")
@@ -98,7 +98,7 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
     key_ids = () if account.token_key is None else (account.token_key.private_key_id,)
     ledger = replace(
         ledger,
-        users=(*ledger.users, records.folder + name),
+        users=(*ledger.users, records.prefix + name),
         creation_tag=IMPORTED_TAG if is_roleset else ledger.creation_tag,
         grants=merge_bindings([*ledger.grants.items(), *grants.items()]),
         key_ids=(*ledger.key_ids, *key_ids),
@@ -133,13 +133,13 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     source_digest = fields.text("role_set_bindings", "static_account_bindings")
     account = records.get(mount.view, name)
     digest = ""
-    if account is not None and source_digest == _compute_source_digest(mount, records.folder + name):
+    if account is not None and source_digest == _compute_source_digest(mount, records.prefix + name):
         digest = keys.compute_bindings_digest(account)
     tx = item.tx.at(mount.view)
     if (ledger := LEDGERS.get(tx, key["email"])) is not None:
         LEDGERS.put(tx, ledger.email, ledger, replace(ledger, leased_keys=ledger.leased_keys | {key["id"]: lease.id}))
     converted = keys.KeyLease(
-        record=records.folder + name,
+        record=records.prefix + name,
         project=key["project"],
         email=key["email"],
         bindings_digest=digest,
