@@ -15,10 +15,6 @@ pytestmark = pytest.mark.interop
 
 VERBS = ("get", "post", "patch", "delete")
 EXCEPTIONS = {
-    "/sys/plugins/catalog/{}/{}": (
-        {"args", "download", "env", "oci_image", "runtime", "version"},
-        "every registration of a plugin binary is rejected",
-    ),
     "/sys/init": ({"stored_shares"}, "Vault overrides the value too"),
     "/sys/rekey/init": ({"stored_shares", "nonce"}, "as above; a rekey may be cancelled without its nonce"),
     "/sys/rekey-recovery-key/init": ({"stored_shares"}, "Vault overrides the value too"),

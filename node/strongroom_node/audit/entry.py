@@ -158,8 +158,10 @@ class EntryBuilder:
         shared_request: dict[str, Any] = {"namespace": {"id": namespace.id, **_omit_empty(path=namespace.path)}}
         shared_response = {} if mount is None else _format_mount(mount, namespace)
         if mount is not None:
-            shared_request |= shared_response | {"mount_running_version": RUNNING_VERSION}
-            shared_response["mount_running_plugin_version"] = RUNNING_VERSION
+            # The version that an external plugin runs depends on pins and reloads, so it is not known here.
+            version = "" if mount.is_external else RUNNING_VERSION
+            shared_request |= shared_response | _omit_empty(mount_running_version=version)
+            shared_response |= _omit_empty(mount_running_plugin_version=version)
         if caller is not None:
             token, accessor = (
                 self._hash_text(request.token),

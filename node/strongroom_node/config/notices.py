@@ -1,5 +1,6 @@
 """Notices about settings that have no effect, or an effect that the operator may not expect."""
 
+import os
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 from typing import Any
@@ -19,6 +20,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
     return [
         *_report_ignored_top_level(config, locations),
         *_report_ignored_in_stanzas(config),
+        *_report_missing_plugin_directory(config, locations),
         *_report_risky_settings(config, locations),
         *report_mysql_settings(config.storage),
     ]
@@ -33,6 +35,15 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
             yield ConfigNotice(f"{name} is read but not available in this version", location)
         elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
             yield ConfigNotice(f"{name} has no effect in this version", location)
+
+
+def _report_missing_plugin_directory(
+    config: ServerConfig, locations: Mapping[str, SourceLocation]
+) -> Iterator[ConfigNotice]:
+    if config.plugin_directory and not os.path.isdir(config.plugin_directory):  # noqa: PTH112  -- it never raises
+        yield ConfigNotice(
+            "plugin_directory is not a directory, so no plugin can run", locations.get("plugin_directory")
+        )
 
 
 def _provides_ha_lock(config: ServerConfig) -> bool:

@@ -26,6 +26,7 @@ class ServerOptions:
     dev_kv_v1: bool = False
     dev_no_kv: bool = False
     dev_listen_address: str = DEV_LISTEN_ADDRESS
+    dev_plugin_dir: str = ""
     dev_root_token_id: str = ""
     dev_stores_token: bool = True
     dev_tls: bool = False

@@ -101,9 +101,13 @@ class ServerConfig:
     post_unseal_trace_directory: str = setting(values.read_string, "")
 
     plugin_directory: str = setting(values.read_string, "")
+    """The directory of the plugin binaries that may be registered; without it, none can."""
     plugin_tmpdir: str = setting(values.read_string, "")
+    """The directory for the plugins' sockets, instead of the system's temporary directory."""
     plugin_file_uid: int = setting(values.read_integer, 0)
+    """A user who may own plugin files, besides the server's. This or the next setting turns on both checks."""
     plugin_file_permissions: int = setting(values.read_file_mode, 0)
+    """The only mode with which plugin files and their directory may be writable by other users."""
     plugin_auto_download: bool = setting(values.read_boolean, default=False)
     plugin_auto_register: bool = setting(values.read_boolean, default=False)
     plugin_download_behavior: str = setting(values.read_string, "")

@@ -9,6 +9,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.links import DescendantAccess, NamespaceLinks
+from strongroom_node.core.mounts import external
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.core.mounts.router import Router
@@ -192,5 +193,7 @@ def _build_engine_services(
         namespace=tokens.namespace,
         hold=node.hold,
         wrapping=wrapping,
-        plugin_host=node.plugin_host,
+        external_plugins=external.ExternalCatalog(
+            node.barrier.view(external.PREFIX), tokens.namespace, node.plugin_host
+        ),
     )

@@ -27,7 +27,7 @@ def require_removable(components: Components, mount: Mount) -> None:
     if lease is not None and components.secrets.waits_for_activation(lease):
         raise ClusterOnHold
     with suppress(BadRequest):  # its plugin is not installed
-        if components.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down is not None:
+        if components.plugins.find_mount_type(mount).tear_down is not None:
             raise ClusterOnHold
 
 
@@ -40,12 +40,15 @@ class MountManager:
         self._statuses = statuses
 
     async def enable(self, mount: Mount) -> None:
-        """Enable a new mount."""
+        """Enable a new mount. Raises BadRequest if its external plugin does not start."""
+        await self._components.plugins.check_runnable(mount)
         await self._components.mounts.add(mount)
         _log.info("mounted", path=mount.path, type=mount.type)
 
     async def tune(self, before: Mount, after: Mount) -> None:
         """Write a mount's new settings, and close its engine so that the next instance uses them."""
+        if after.plugin_version != before.plugin_version:
+            await self._components.plugins.check_runnable(after)
         await self._components.mounts.replace(before, after)
         self._components.router.refresh()
 
@@ -100,7 +103,7 @@ class MountManager:
     async def tear_down(self, mount: Mount) -> None:
         """Let the engine delete its external objects. An external system that is gone must not keep a mount alive."""
         try:
-            tear_down = self._components.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down
+            tear_down = self._components.plugins.find_mount_type(mount).tear_down
         except BadRequest:
             return  # its plugin is not installed
         if tear_down is not None:

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 RUNNING_VERSION: Final = "v1.15.2+builtin.vault"
-"""The plugin version of all mounts. Operators may pin it as `plugin_version`, so it does not follow the server's."""
+"""The version of all built-in types. Operators may set it as `plugin_version`, so it does not follow the server's."""
 
 
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -46,6 +46,15 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     created: float = 0.0
     legacy_type: str = ""
     """The former name of `type`, if the operator chose it. Reads return it, or Terraform would replace the mount."""
+    is_external: bool = False
+    """Whether `type` names a binary of the catalog. It never changes: a built-in type stores its data differently."""
+    backend_uuid: str = ""
+    """For an external mount from a takeover: the UUID that its plugin knows, and may use in its storage keys."""
+
+    @property
+    def plugin_kind(self) -> str:
+        """Return the kind under which the catalog lists the mount's type."""
+        return "auth" if self.is_auth else "secret"
 
     @property
     def storage_prefix(self) -> str:

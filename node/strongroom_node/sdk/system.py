@@ -5,6 +5,7 @@ from typing import Any, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.deprecation import renamed_parameters
+from strongroom_node.sdk.external_plugins import ExternalPlugins
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
@@ -21,6 +22,10 @@ class SystemView(Protocol):
     @property
     def namespace(self) -> Namespace:
         """Return the mount's namespace. A URL for clients is `/v1/`, then `namespace.path`, then the mount's path."""
+
+    @property
+    def external_plugins(self) -> ExternalPlugins:
+        """Return the plugin binaries of the catalog that the mount's namespace may use."""
 
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest unless the mount may act as the node, which only mounts of the root namespace may.

@@ -17,7 +17,7 @@ from strongroom_node.config.reload import plan_reload
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import LoopSupervisor
-from strongroom_node.core.development import set_up_development
+from strongroom_node.core.development import register_development_plugins, set_up_development
 from strongroom_node.http.peers import PeerRequests
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
@@ -173,6 +173,8 @@ class ServerNode:
             _log.info("vault is unsealed")
             if self.options.dev_no_kv:
                 await self.core.mount_manager.disable(self.core.components.mounts.all()["secret/"])
+            if self.options.dev_plugin_dir:
+                await register_development_plugins(self.core.components)
         for number, config in enumerate(self.config.listeners):
             create_bootstrap_certificate(config)
             listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))

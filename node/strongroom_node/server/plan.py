@@ -17,6 +17,7 @@ from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
+from strongroom_node.plugin_host.binary import HostSettings
 from strongroom_node.storages import registry as storages
 from strongroom_node.storages.membership import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
@@ -142,6 +143,7 @@ def build_audit_rules(config: ServerConfig, options: ServerOptions) -> DeviceRes
 def build_core_config(config: ServerConfig, options: ServerOptions, root_token: str) -> CoreConfig:
     """Build the core's configuration. `root_token` is empty except for a dev server. Raises ConfigInvalid."""
     raft = config.storage.raft if config.storage is not None else None
+    plugin_directory = (options.dev and options.dev_plugin_dir) or config.plugin_directory
     return CoreConfig(
         default_lease_ttl=config.default_lease_ttl,
         max_lease_ttl=config.max_lease_ttl,
@@ -162,4 +164,10 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         undo_window=config.undo_window,
         data_directory=get_storage_directory(config),
         tracks_usage=not config.disable_usage_tracking,
+        plugin_settings=HostSettings(
+            directory=plugin_directory and str(Path(plugin_directory).absolute()),
+            tmpdir=config.plugin_tmpdir,
+            file_uid=config.plugin_file_uid,
+            file_permissions=config.plugin_file_permissions,
+        ),
     )

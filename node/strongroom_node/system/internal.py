@@ -46,7 +46,7 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
                 "options": mount.options,
             }
         elif public or acl.has_mount_access(path):
-            description = describe_mount(mount)
+            description = describe_mount(components, mount)
         else:
             continue
         if mount.is_auth:
@@ -70,7 +70,8 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{prefix}"'
         )
-    return Response(data={**describe_mount(route.mount), "path": prefix.removesuffix(relative) + route.mount.path})
+    description = describe_mount(components, route.mount)
+    return Response(data={**description, "path": prefix.removesuffix(relative) + route.mount.path})
 
 
 def _is_mount_visible(acl: Any, mount: "Mount", path: str) -> bool:

@@ -33,7 +33,7 @@ from strongroom_node.system.cluster import auto_snapshots, drill, raft, replicat
 from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.kv_tools import imports, move, search, trash, undo, undo_snapshot
-from strongroom_node.system.mounts import auth, plugins
+from strongroom_node.system.mounts import auth, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
 from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
 from strongroom_node.system.seal import ceremonies, keys
@@ -75,6 +75,8 @@ PATHS: tuple[Path, ...] = (
     *quotas.PATHS,
     *config.PATHS,
     *plugins.PATHS,
+    *plugin_pins.PATHS,
+    *plugin_reload.PATHS,
     *connections.PATHS,
     *locked_users.PATHS,
     *mfa.PATHS,

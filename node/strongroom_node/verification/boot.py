@@ -82,7 +82,7 @@ async def _boot_namespace(components: Components, verdict: Verdict, on_progress:
 async def _sample_mount(components: Components, mount: Mount) -> int:
     """Start a mount, read its settings and a sample of each collection, and return the number of reads."""
     route = components.router.get_route(mount)
-    if mount.type not in _BUILTIN_TYPES or mount.type == "cubbyhole":
+    if mount.is_external or mount.type not in _BUILTIN_TYPES or mount.type == "cubbyhole":
         return 0  # a plugin's reads may reach an external system, and a cubbyhole needs its token
     reads = 0
     for path in route.table.paths:

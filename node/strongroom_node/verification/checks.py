@@ -161,7 +161,7 @@ def _check_secrets(
         build_storage_prefix(namespace_id, mount)
         for namespace_id, table in mounts.items()
         for mount in table
-        if mount.type == "kv" and not mount.is_auth
+        if mount.type == "kv" and not (mount.is_auth or mount.is_external)
     )
     for prefix in prefixes:
         verdict.secrets += sum(1 for _ in store.scan((prefix + UNVERSIONED).encode()))
@@ -200,7 +200,9 @@ def _check_mount_types(mounts: list[Mount], verdict: Verdict) -> None:
     engines = {"identity", "system", *engine_registry.BUILTIN, *find_plugins(ENGINES)}
     auth_methods = {"token", *auth_registry.BUILTIN, *find_plugins(AUTH_METHODS)}
     verdict.mounts = len(mounts)
-    verdict.unknown_mounts = sum(mount.type not in (auth_methods if mount.is_auth else engines) for mount in mounts)
+    verdict.unknown_mounts = sum(
+        not mount.is_external and mount.type not in (auth_methods if mount.is_auth else engines) for mount in mounts
+    )
     if verdict.unknown_mounts:
         message = f"{verdict.unknown_mounts:,} of {verdict.mounts:,} mounts have a type that is not installed here"
         raise VerificationFailed(FailureReason.UNKNOWN_MOUNT_TYPE, message)

@@ -377,16 +377,23 @@ def test_every_service_registration_is_loaded():
     ]
 
 
+def test_only_a_missing_plugin_directory_gets_a_notice(tmp_path):
+    assert list_notices(BASE + f'plugin_directory = "{tmp_path}"\nplugin_file_uid = 1') == []
+    assert list_notices(BASE + f'plugin_directory = "{tmp_path}/missing"') == [
+        "plugin_directory is not a directory, so no plugin can run at f0.hcl:4:1"
+    ]
+
+
 def test_ineffective_and_risky_settings_get_a_notice():
     messages = list_notices(
         BASE
-        + 'ha_storage "consul" { token = "t" }\nservice_registration "nomad" {}\nplugin_directory = "/p"\n'
+        + 'ha_storage "consul" { token = "t" }\nservice_registration "nomad" {}\nlicense_path = "/p"\n'
         + 'disable_clustering = false\nentropy "seal" {}\nraw_storage_endpoint = true\n'
         + 'telemetry { dogstatsd_addr = "x" }\nlistener "tcp" { address = "0.0.0.0:9" tls_disable = true redact_version = true }'
     )
     assert 'ha_storage "consul" is not available in this version at f0.hcl:4:1' in messages
     assert 'service_registration "nomad" is not available in this version at f0.hcl:5:1' in messages
-    assert "plugin_directory has no effect in this version at f0.hcl:6:1" in messages
+    assert "license_path has no effect in this version at f0.hcl:6:1" in messages
     assert "entropy is read but not available in this version at f0.hcl:8:1" in messages
     assert "dogstatsd_addr of telemetry has no effect in this version" in messages
     assert "redact_version of the listener on 0.0.0.0:9 has no effect in this version" in messages

@@ -11,7 +11,16 @@ from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_map, print_map_field, print_response_warnings, print_value
 
 DETAIL_KEYS: Final = ("type", "name", "version", "builtin", "deprecation_status")
-INFO_KEYS: Final = ("args", "builtin", "command", "deprecation_status", "name", "sha256", "version")
+INFO_KEYS: Final = (
+    "allowed_namespaces",
+    "args",
+    "builtin",
+    "command",
+    "deprecation_status",
+    "name",
+    "sha256",
+    "version",
+)
 TYPES: Final = {"auth": 1, "database": 2, "secret": 3}
 
 
@@ -71,7 +80,10 @@ def _register_plugin(context: Context) -> int:
     body |= {name: flags.get_string(name) for name in ("version", "oci_image", "runtime") if flags.get_string(name)}
     if flags.get_bool("download"):
         body["download"] = True
-    context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
+    if flags.is_provided("allowed-namespaces"):
+        body["allowed_namespaces"] = [pattern for pattern in flags.get_list("allowed-namespaces") if pattern]
+    reply = context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
+    print_response_warnings(context, reply)
     context.streams.print_line(f"Success! Registered plugin: {name}")
     return OK
 
@@ -145,9 +157,12 @@ INFO: Final = Command(
 )
 REGISTER: Final = Command(
     "[options] TYPE NAME",
-    "Adds a plugin to the catalog.",
+    """Adds a binary in the server's plugin_directory to the catalog.
+
+    $ vault plugin register -sha256=d3f0a8b... -version=v1.2.0 secret artifactory""",
     _register_plugin,
     flags=(
+        Flag("allowed-namespaces", "A namespace that may use it; * is a wildcard. May be repeated.", kind="strings"),
         Flag("args", "An argument for the plugin. May be repeated.", kind="strings"),
         Flag("command", "Executable in the plugin directory; defaults to the plugin's name."),
         Flag("download", "Have the server download the plugin.", kind="bool"),

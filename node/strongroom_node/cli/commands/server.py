@@ -15,7 +15,7 @@ from strongroom_node.cli.flags import LOG_FLAGS, Flag
 from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
 
 _DEV: Final = "Dev Options"
-_WITHOUT_EFFECT: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "dev-plugin-dir", "experiment")
+_WITHOUT_EFFECT: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "experiment")
 """Vault flags that are accepted but ignored, so that scripts keep working. `-dev-ha` acts as `-dev`."""
 
 
@@ -40,6 +40,7 @@ def build_server_options(context: Context) -> ServerOptions:
         dev_kv_v1=flags.get_bool("dev-kv-v1"),
         dev_no_kv=flags.get_bool("dev-no-kv"),
         dev_listen_address=flags.get_string("dev-listen-address"),
+        dev_plugin_dir=flags.get_string("dev-plugin-dir"),
         dev_root_token_id=flags.get_string("dev-root-token-id"),
         dev_stores_token=not flags.get_bool("dev-no-store-token"),
         dev_tls=flags.get_bool("dev-tls"),
@@ -110,7 +111,7 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
             section=_DEV,
         ),
         Flag("dev-no-store-token", "Do not store the root token in the token helper.", kind="bool", section=_DEV),
-        Flag("dev-plugin-dir", "A directory of plugins.", section=_DEV, is_hidden=True),
+        Flag("dev-plugin-dir", "A directory whose plugins a development server registers.", section=_DEV),
         Flag("dev-root-token-id", "The root token.", variable="DEV_ROOT_TOKEN_ID", section=_DEV),
         Flag("dev-tls", "A development server with TLS and its own CA.", kind="bool", section=_DEV),
         Flag("dev-tls-cert-dir", "Where the CA and certificates are written.", section=_DEV),

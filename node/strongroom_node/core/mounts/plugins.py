@@ -1,4 +1,4 @@
-"""The mountable types: built-in ones, and those of installed packages."""
+"""The mountable types: built-in ones, those of installed packages, and external plugins."""
 
 from collections.abc import Mapping
 from importlib.metadata import EntryPoint
@@ -6,8 +6,10 @@ from importlib.metadata import EntryPoint
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.mounts.system_view import EngineServices, MountSystemView
 from strongroom_node.engines import registry as engine_registry
+from strongroom_node.plugin_host.backend.declaration import declare_backend
+from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.scope import Scope
@@ -43,6 +45,7 @@ class PluginCatalog:
         self._services = services
         self._registered: dict[tuple[str, bool], EngineType] = {}
         self._installed = installed
+        self.external = services.external_plugins
 
     def register(self, kind: EngineType) -> None:
         """Register a type that the server constructs."""
@@ -52,8 +55,31 @@ class PluginCatalog:
         """Unregister all types. They refer back to their namespace, which is then freed without a collection."""
         self._registered.clear()
 
+    def find_mount_type(self, mount: Mount) -> EngineType:
+        """Return a mount's type. That of an external mount exists even while its plugin is not in the catalog."""
+        if not mount.is_external:
+            return self.find_type(mount.type, is_auth=mount.is_auth)
+        return declare_backend(mount.type, is_auth=mount.is_auth, host=self.external.host, find_binary=self.find_binary)
+
+    def find_binary(self, mount: Mount) -> PluginBinary:
+        """Return the binary that an external mount runs. Raises BadRequest."""
+        return self.external.find_binary(mount.plugin_kind, mount.type, mount.plugin_version)
+
+    async def check_runnable(self, mount: Mount) -> None:
+        """Raise BadRequest if the plugin of an external mount does not start."""
+        if mount.is_external:
+            binary = self.find_binary(mount)
+            try:
+                await self.external.host.inspect(binary)
+            except RequestError as error:
+                raise BadRequest(*error.messages) from error
+
+    async def restart_external(self, kind: str, name: str) -> None:
+        """Close all instances of an external plugin, in every namespace. Each is started again on its next use."""
+        await self.external.host.reload(lambda instance: (instance.binary.kind, instance.binary.name) == (kind, name))
+
     def find_type(self, name: str, *, is_auth: bool) -> EngineType:
-        """Return the type with this name. Raises BadRequest with Vault's message."""
+        """Return the built-in or installed type with this name. Raises BadRequest with Vault's message."""
         engine_type = self._registered.get((name, is_auth))
         if engine_type is not None:
             return engine_type
@@ -72,7 +98,7 @@ class PluginCatalog:
 
     def check_mountable(self, mount: Mount) -> None:
         """Raise BadRequest if the type does not exist, is not mountable, or rejects the mount's options."""
-        kind = self.find_type(mount.type, is_auth=mount.is_auth)
+        kind = self.find_mount_type(mount)
         if kind.built_in_mount_only and self._services.mounts.get(mount.path) is None:
             raise BadRequest(f'mount type of "{mount.type}" is not mountable')
         if kind.prepare is not None:
@@ -80,13 +106,20 @@ class PluginCatalog:
 
     def create_engine(self, mount: Mount) -> tuple[EngineType, Engine]:
         """Return a mount's type and a new engine instance for it."""
-        kind = self.find_type(mount.type, is_auth=mount.is_auth)
+        kind = self.find_mount_type(mount)
         view = self._scope.view(get_storage_prefix(mount))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
         return kind, kind.create(context)
 
     def list_names(self, kind: str) -> list[str]:
         """List the plugins of a kind: `secret`, `auth` or `database`."""
+        return sorted({*self._list_builtin_names(kind), *self.external.load_all(kind)})
+
+    def has_builtin(self, kind: str, name: str) -> bool:
+        """Return whether a plugin of this name is built in, or installed as a Python package."""
+        return name in self._list_builtin_names(kind)
+
+    def _list_builtin_names(self, kind: str) -> list[str]:
         if kind == "auth":
             installed_names = [name for name, is_auth in self._installed if is_auth]
             return sorted({*auth_registry.BUILTIN, *installed_names} - {"token"})

@@ -1,7 +1,7 @@
 """Routes a path to its mount and engine."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from strongroom_node.core.mounts.engine_cleanup import close_in_background
@@ -186,11 +186,11 @@ class Router:
         """Close the engines of changed or deleted mounts now, instead of at the next request."""
         self._sync_routes(self._mounts.all())
 
-    def close_engines(self) -> None:
-        """Close every engine. Each is recreated on its next use."""
-        routes, self._routes = self._routes, {}
-        for route in routes.values():
-            close_in_background(route.engine, route.mount.path, self._close_tasks)
+    def close_engines(self, paths: Iterable[str] | None = None) -> None:
+        """Close the engines of the mounts at `paths`, or every engine. Each is recreated on its next use."""
+        for path in tuple(self._routes) if paths is None else paths:
+            if (route := self._routes.pop(path, None)) is not None:
+                close_in_background(route.engine, path, self._close_tasks)
 
     async def close(self) -> None:
         """Close every engine and create none until `reopen`. In the meantime, routing raises Sealed."""

@@ -8,13 +8,13 @@ from typing import Any, TypeVar
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.mounts.connections import ExternalSystems
+from strongroom_node.core.mounts.external import ExternalCatalog
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
 from strongroom_node.lease_index.lease import PendingCreation
-from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
@@ -51,7 +51,7 @@ class EngineServices:
     namespace: Namespace
     hold: TakeoverHold
     wrapping: ResponseWrapper
-    plugin_host: PluginHost
+    external_plugins: ExternalCatalog
 
 
 class MountSystemView:
@@ -62,6 +62,7 @@ class MountSystemView:
         self._mount = mount
         self.now = services.now
         self.namespace = services.namespace
+        self.external_plugins = services.external_plugins
 
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest outside the root namespace."""

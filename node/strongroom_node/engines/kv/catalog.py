@@ -18,7 +18,7 @@ NAME_FOLDERS: Final = (METADATA, UNVERSIONED)
 
 def is_kv_mount(mount: Mount) -> bool:
     """Return whether a mount is a KV secrets engine of either version."""
-    return mount.type in {"kv", "generic"} and not mount.is_auth
+    return mount.type in {"kv", "generic"} and not (mount.is_auth or mount.is_external)
 
 
 def is_versioned_mount(mount: Mount) -> bool:

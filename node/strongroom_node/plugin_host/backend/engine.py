@@ -134,7 +134,9 @@ class PluginEngine(Engine):
             "plugin_type": instance.binary.kind,
             "plugin_version": instance.binary.version,
         }
-        if (await set_up_backend(instance, methods, config, mount.uuid) == "auth") != mount.is_auth:
+        if (
+            await set_up_backend(instance, methods, config, mount.backend_uuid or mount.uuid) == "auth"
+        ) != mount.is_auth:
             expected = "an auth method" if mount.is_auth else "a secrets engine"
             raise PluginUnavailable(self._name, f"it is not {expected}")
         special = await instance.call("/pb.Backend/SpecialPaths", Empty(), messages.SpecialPathsReply)

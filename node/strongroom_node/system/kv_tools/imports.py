@@ -109,7 +109,12 @@ async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
     mount, _, name = request.fields["path"].rpartition("/")
     await _authorize(engine.components, request, Operation.UPDATE, f"{mount}/restore/{name}")
     route = engine.components.router.find(f"{mount}/")
-    if route is None or route.mount.tainted or (route.mount.path, route.mount.type) != (f"{mount}/", "transit"):
+    if (
+        route is None
+        or route.mount.tainted
+        or route.mount.is_external
+        or (route.mount.path, route.mount.type) != (f"{mount}/", "transit")
+    ):
         raise BadRequest("the path is not in a transit mount")
     transit = cast("TransitEngine", route.engine)
     await restore_exported_key(transit, name, request.get("key", {}), force=request.get("force", False))

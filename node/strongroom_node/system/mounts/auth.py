@@ -25,7 +25,7 @@ async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
     mounts = engine.components.mounts.all()
     paths = sorted(path for path, mount in mounts.items() if mount.is_auth)
     data = {
-        path.removeprefix("auth/"): encode_if_many(describe_mount(mounts[path]), len(paths))
+        path.removeprefix("auth/"): encode_if_many(describe_mount(engine.components, mounts[path]), len(paths))
         async for path in pace(paths)
     }
     return Response(data=data, flat=True)
@@ -37,7 +37,7 @@ async def read_method(engine: "SystemEngine", request: Request) -> Response:
     mount = engine.components.mounts.get("auth/" + path)
     if mount is None:
         raise BadRequest(f"No auth engine at {path}")
-    return Response(data=describe_mount(mount), flat=True)
+    return Response(data=describe_mount(engine.components, mount), flat=True)
 
 
 async def enable_method(engine: "SystemEngine", request: Request) -> Response | None:

@@ -29,7 +29,7 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     """List the secrets engines by path."""
     mounts = engine.components.mounts.all()
     data = {
-        path: encode_if_many(describe_mount(mounts[path]), len(mounts))
+        path: encode_if_many(describe_mount(engine.components, mounts[path]), len(mounts))
         async for path in pace(sorted(mounts))
         if not mounts[path].is_auth
     }
@@ -42,7 +42,7 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
     mount = engine.components.mounts.get(path)
     if mount is None:
         raise BadRequest(f"No secret engine mount at {path}")
-    return Response(data=describe_mount(mount), flat=True)
+    return Response(data=describe_mount(engine.components, mount), flat=True)
 
 
 async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:

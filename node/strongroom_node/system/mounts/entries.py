@@ -1,10 +1,12 @@
 """Validate and describe mount entries, for both `sys/mounts` and `sys/auth`."""
 
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 
 from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.external import Registration, normalize_version
 from strongroom_node.core.mounts.table import (
     PROTECTED_PATHS,
     Mount,
@@ -58,6 +60,7 @@ TUNE_FIELDS: dict[str, Field] = {
     "trim_request_trailing_slashes": Bool("Remove a trailing slash from the path of a POST, PUT or PATCH request."),
     "allowed_managed_keys": Ignored("Managed keys are not supported; engines store their own keys."),
     "delegated_auth_accessors": Ignored("No engine delegates logins; clients log in at the auth method."),
+    "override_pinned_version": Ignored("A pin applies to every mount of its plugin; delete the pin instead."),
     "identity_token_key": Ignored("Plugin identity tokens are not supported; configure the engine with credentials."),
     "force_no_cache": Ignored("It can be set only when the mount is enabled."),  # the CLI always sends false
 }
@@ -80,7 +83,7 @@ _LOCKOUT_ALIASES = {"lockout_counter_reset": "lockout_counter_reset_duration", "
 _COPIED_SETTINGS = ("listing_visibility", "force_no_cache", "trim_request_trailing_slashes")
 
 
-def describe_mount(mount: Mount) -> dict[str, Any]:
+def describe_mount(components: Components, mount: Mount) -> dict[str, Any]:
     """Describe a mount as `sys/mounts` returns it."""
     entry: dict[str, Any] = {
         "accessor": mount.accessor,
@@ -96,7 +99,12 @@ def describe_mount(mount: Mount) -> dict[str, Any]:
         "type": mount.legacy_type or mount.type,
         "uuid": mount.uuid,
     }
-    if mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
+    if mount.is_external:
+        entry["running_plugin_version"] = ""
+        with suppress(BadRequest):  # its plugin is not in the catalog
+            binary = components.plugins.find_binary(mount)
+            entry |= {"running_plugin_version": binary.version, "running_sha256": binary.sha256}
+    elif mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
         entry["deprecation_status"] = "supported"
     return entry
 
@@ -136,6 +144,8 @@ def _describe_config(mount: Mount) -> dict[str, Any]:
 def build_tuned_entry(components: Components, mount: Mount, fields: dict[str, Any]) -> Mount:
     """Return the entry with the fields of a tune request applied. Raises BadRequest."""
     changes: dict[str, Any] = {name: fields[name] for name in ("description", "plugin_version") if name in fields}
+    if mount.is_external:
+        changes["plugin_version"] = _parse_tuned_version(components, mount, fields.get("plugin_version") or "")
     if fields.get("options"):
         options = {**(mount.options or {}), **_parse_options(fields["options"])}
         if (mount.options or {}).get("version") == "2" and options["version"] != "2":
@@ -144,6 +154,18 @@ def build_tuned_entry(components: Components, mount: Mount, fields: dict[str, An
     tuned = msgspec.structs.replace(mount, config=_merge_config(components, mount, fields), **changes)
     components.plugins.check_mountable(tuned)
     return tuned
+
+
+def _parse_tuned_version(components: Components, mount: Mount, requested: str) -> str:
+    """Return an external mount's version after a tune request. Clients send "" to leave it unchanged."""
+    version = normalize_version(requested) or mount.plugin_version
+    registration = components.plugins.external.get(mount.plugin_kind, mount.type) or Registration()
+    if registration.pinned_version and version not in {mount.plugin_version, registration.pinned_version}:
+        raise BadRequest(
+            f'plugin_version cannot be set for {mount.plugin_kind} plugin "{mount.type}" as a pinned version '
+            f"{registration.pinned_version} is in effect"
+        )
+    return version
 
 
 def _merge_config(components: Components, mount: Mount, fields: dict[str, Any]) -> MountConfig:
@@ -210,7 +232,12 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
     if not is_auth and kind in ALIASES:
         kind, implied_options = ALIASES[kind]
         options = {**options, **implied_options}
+    version = fields.get("plugin_version") or config.get("plugin_version") or ""
+    plugin_kind = "auth" if is_auth else "secret"
     is_legacy = not is_auth and kind in LEGACY_TYPES
+    has_builtin = is_legacy or components.plugins.has_builtin(plugin_kind, kind)
+    external_version = components.plugins.external.select_version(plugin_kind, kind, version, has_builtin=has_builtin)
+    is_legacy = is_legacy and external_version is None
     if is_legacy and options.get("version", "") not in {"", "1"}:
         raise BadRequest(f'secrets engine "{kind}" does not allow setting a version')
     full = normalize_mount_path(path, is_auth=is_auth)
@@ -228,7 +255,8 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
         local=bool(fields.get("local")),
         seal_wrap=bool(fields.get("seal_wrap")),
         external_entropy_access=bool(fields.get("external_entropy_access")),
-        plugin_version=fields.get("plugin_version") or config.get("plugin_version") or "",
+        plugin_version=version if external_version is None else external_version,
+        is_external=external_version is not None,
         created=components.now(),
     )
     mount = msgspec.structs.replace(mount, config=_merge_config(components, mount, config))
@@ -253,10 +281,10 @@ def list_ineffective_setting_warnings(components: Components, mount: Mount, fiel
         if isinstance(field, Ignored) and field.is_set(config.get(name))
     ]
     settings = {**coerce_fields(_CONFIG_FIELDS, config), **fields}
-    if settings.get("plugin_version") and mount.plugin_version != RUNNING_VERSION:
-        warnings.append(f"plugin_version has no effect: Every mount runs the installed version, {RUNNING_VERSION}.")
+    if settings.get("plugin_version") and not mount.is_external and mount.plugin_version != RUNNING_VERSION:
+        warnings.append(f"plugin_version has no effect: This mount runs the built-in plugin, {RUNNING_VERSION}.")
     if lockout := settings.get("user_lockout_config"):
-        if components.plugins.find_type(mount.type, is_auth=mount.is_auth).get_login_alias is None:
+        if components.plugins.find_mount_type(mount).get_login_alias is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
         elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
             warnings.append(f"user_lockout_config has unrecognized keys. Valid keys: {', '.join(_LOCKOUT_FIELDS)}.")

@@ -1,9 +1,24 @@
-"""`sys/plugins/*`: the catalog of mountable types, all of them built in."""
+"""`sys/plugins/catalog`: the built-in types, and the registration of external plugins."""
 
-from typing import TYPE_CHECKING, Any
+import os
+import re
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import StringList, Text
+import msgspec
+
+from strongroom_node.core.mounts.external import (
+    KINDS,
+    Registration,
+    is_builtin_version,
+    is_valid_name,
+    normalize_version,
+    rank_version,
+)
+from strongroom_node.plugin_host.binary import PluginBinary
+from strongroom_node.plugin_host.host import PluginHost
+from strongroom_node.sdk.errors import BadRequest, RequestError, RootNamespaceOnly
+from strongroom_node.sdk.fields import Field, FieldInvalid, StringList, Text, Unsupported
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -12,84 +27,173 @@ from strongroom_node.sdk.response import Response, listing
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-KINDS = ("auth", "database", "secret")
+_SHA256: Final = re.compile(r"[0-9a-f]{64}")
+_BUILTIN: Final = {"builtin": True, "deprecation_status": "supported", "version": RUNNING_VERSION}
+_NO_CONTAINERS: Final = "plugins do not run in containers; put the binary into plugin_directory"
 
 
-async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the plugin catalog, by type and as a detailed list."""
-    data: dict[str, Any] = {kind: engine.components.plugins.list_names(kind) for kind in KINDS}
-    data["detailed"] = [
-        {"builtin": True, "deprecation_status": "supported", "name": name, "type": kind, "version": RUNNING_VERSION}
-        for kind in KINDS
-        for name in data[kind]
-    ]
-    return Response(data=data)
+class _Words(StringList):
+    """Arguments or variables of a process. A single string is one word, even if it has commas."""
+
+    __slots__ = ()
+    is_comma_separated = False
+
+    def coerce(self, value: Any) -> Any:
+        words = StringList.coerce(self, [value] if isinstance(value, str) and value else value)
+        if any("\0" in word for word in words):
+            raise FieldInvalid("must not contain a null character")
+        return words
 
 
-async def list_plugins(engine: "SystemEngine", request: Request) -> Response | None:
-    """List the plugins of one type."""
-    return listing(engine.components.plugins.list_names(_parse_plugin_type(request)))
-
-
-def _parse_plugin_type(request: Request) -> str:
+def parse_plugin_type(request: Request) -> str:
+    """Return the kind of plugin that the URL names. Raises BadRequest."""
     kind: str = request.get("type")
     if kind not in KINDS:
         raise BadRequest(f'"{kind[:64]}" is not a supported plugin type')
     return kind
 
 
+async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the plugin catalog, by type and as a detailed list."""
+    plugins = engine.components.plugins
+    detailed: list[dict[str, Any]] = []
+    for kind in KINDS:
+        registrations = plugins.external.load_all(kind)
+        for name in plugins.list_names(kind):
+            versions = registrations.get(name, Registration()).versions
+            if "" not in versions and plugins.has_builtin(kind, name):
+                detailed.append({**_BUILTIN, "name": name, "type": kind})
+            detailed += [
+                {"builtin": False, "name": name, "sha256": versions[version].sha256, "type": kind, "version": version}
+                for version in sorted(versions, key=rank_version)
+            ]
+    return Response(data={**{kind: plugins.list_names(kind) for kind in KINDS}, "detailed": detailed})
+
+
+async def list_plugins(engine: "SystemEngine", request: Request) -> Response | None:
+    """List the plugins of one type."""
+    return listing(engine.components.plugins.list_names(parse_plugin_type(request)))
+
+
 async def read_plugin(engine: "SystemEngine", request: Request) -> Response | None:
-    """Return a plugin's catalog entry."""
+    """Return a plugin's catalog entry. Its environment is never returned, and its arguments only in root."""
+    plugins = engine.components.plugins
+    kind = parse_plugin_type(request)
     name = request.get("name")
-    if name not in engine.components.plugins.list_names(_parse_plugin_type(request)):
+    registration = plugins.external.get(kind, name)
+    if registration is not None:
+        version = normalize_version(request.get("version", ""))
+        if (executable := registration.versions.get(version)) is not None:
+            data = {"args": [], "builtin": False, "command": executable.command, "name": name}
+            if engine.components.namespace.is_root:
+                data["args"] = list(executable.args)
+                if registration.allowed_namespaces:
+                    data["allowed_namespaces"] = list(registration.allowed_namespaces)
+            return Response(data={**data, "sha256": executable.sha256, "version": version})
+        if version and not is_builtin_version(version):
+            return None
+    if not plugins.has_builtin(kind, name):
         return None
-    return Response(
-        data={
-            "args": [],
-            "builtin": True,
-            "command": "",
-            "deprecation_status": "supported",
-            "name": name,
-            "sha256": "",
-            "version": RUNNING_VERSION,
-        }
+    return Response(data={**_BUILTIN, "args": [], "command": "", "name": name, "sha256": ""})
+
+
+def _require_root_namespace(engine: "SystemEngine") -> None:
+    if not engine.components.namespace.is_root:
+        raise RootNamespaceOnly
+
+
+def _parse_binary(request: Request) -> PluginBinary:
+    """Return the binary that a registration describes. Raises BadRequest."""
+    kind = parse_plugin_type(request)
+    if not is_valid_name(request.get("name")):
+        raise BadRequest("a plugin's name has at most 128 letters, digits and the characters _ . @ + -")
+    version = normalize_version(request.get("version", ""))
+    if is_builtin_version(version):
+        raise BadRequest(f"version \"{version}\" is not allowed because 'builtin' is a reserved metadata identifier")
+    sha256 = (request.get("sha256") or request.get("sha_256") or "").lower()
+    if not _SHA256.fullmatch(sha256):
+        raise BadRequest("sha256 must be the SHA-256 of the plugin's binary, as 64 hexadecimal digits")
+    command, *inline_args = request.get("command", "").split() or [""]
+    if not command:
+        raise BadRequest("must provide at least one of command or oci_image")
+    if inline_args and request.get("args"):
+        raise BadRequest("must not specify args in command and args field")
+    command = command.removeprefix("./")
+    if "/" in command or command in {"", ".", ".."} or "\0" in request.get("command"):
+        raise BadRequest("command must be the name of a file directly in plugin_directory")
+    env = tuple(request.get("env") or ())
+    if not all(variable.find("=") > 0 for variable in env):
+        raise BadRequest("each item of env must have the form KEY=value")
+    args = tuple(inline_args or request.get("args") or ())
+    return PluginBinary(
+        name=request.get("name"), kind=kind, command=command, sha256=sha256, args=args, env=env, version=version
     )
 
 
-async def reject_catalog_change(_engine: "SystemEngine", _request: Request) -> None:
-    """Reject changes to the catalog. Engines are installed as Python packages, not as external plugins."""
-    raise BadRequest("external plugin binaries are not supported; engines are installed as Python packages")
+async def _apply_reported_version(host: PluginHost, binary: PluginBinary) -> tuple[PluginBinary, str]:
+    """Run a plugin, and return it with the version that it reports, and a warning if it does not run.
+
+    As in Vault, such a plugin can be registered, because its file may be replaced afterwards.
+    """
+    try:
+        reported = normalize_version((await host.inspect(binary)).version)
+    except RequestError as error:
+        return binary, f"the plugin is registered, but does not run: {'; '.join(error.messages)}"
+    if reported and binary.version and reported != binary.version:
+        raise BadRequest(
+            f"plugin version mismatch: {binary.name} reported version ({reported}) did not match requested version "
+            f"({binary.version})"
+        )
+    return replace(binary, version=binary.version or ("" if is_builtin_version(reported) else reported)), ""
 
 
-async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
-    """Validate the request, then drop the router's cached engines so that they are recreated."""
-    if not request.get("plugin") and not request.get("mounts"):
-        raise BadRequest("plugin or mounts must be provided")
-    mount_table = engine.components.mounts.all()
-    for path in request.get("mounts") or ():
-        if f"{path.strip('/')}/" not in mount_table:
-            raise BadRequest(f'cannot fetch mount entry on "{path}"')
-    engine.components.router.close_engines()
-    return Response(data={"reload_id": request.id})
+async def register_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+    """Add or replace one version of an external plugin."""
+    _require_root_namespace(engine)
+    catalog = engine.components.plugins.external
+    binary = _parse_binary(request)
+    directory = catalog.host.settings.directory
+    if not directory:
+        raise BadRequest("could not set plugin, plugin directory is not configured: set plugin_directory")
+    if not await engine.system.run_blocking(os.path.isfile, f"{directory}/{binary.command}"):
+        raise BadRequest(f'error while validating the command path: plugin_directory has no file "{binary.command}"')
+    binary, warning = await _apply_reported_version(catalog.host, binary)
+    before = catalog.get(binary.kind, binary.name) or Registration()
+    patterns = request.get("allowed_namespaces")
+    allowed = None if patterns is None else tuple(pattern.strip("/") for pattern in patterns)
+    await catalog.register(binary, allowed)
+    replaced = before.versions.get(binary.version)
+    is_replaced = replaced is not None and replaced.to_binary(binary.kind, binary.name, binary.version) != binary
+    is_restricted = allowed is not None and not set(before.allowed_namespaces) <= set(allowed)
+    if is_restricted or (is_replaced and not warning):  # a running plugin is better than one that cannot start
+        await engine.components.plugins.restart_external(binary.kind, binary.name)
+    return Response(warnings=[warning]) if warning else None
 
 
-async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
-    """Recreate the engines of one plugin, and warn if there is no such plugin."""
-    response = Response(data={"reload_id": request.id})
-    if request.get("name") in engine.components.plugins.list_names(_parse_plugin_type(request)):
-        engine.components.router.close_engines()
-    else:
-        response.warn("no plugins were reloaded")
-    return response
+async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
+    """Remove one version of an external plugin. Its mounts keep their data and leases."""
+    _require_root_namespace(engine)
+    catalog = engine.components.plugins.external
+    kind = parse_plugin_type(request)
+    version = normalize_version(request.get("version", ""))
+
+    def remove_version(before: Registration) -> Registration:
+        if version and version == before.pinned_version:
+            raise BadRequest("cannot delete a pinned version")
+        versions = {other: executable for other, executable in before.versions.items() if other != version}
+        return msgspec.structs.replace(before, versions=versions)
+
+    if catalog.get(kind, request.get("name")) is not None:
+        await catalog.update(kind, request.get("name"), remove_version)
 
 
-_TYPED = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
+PLUGIN_FIELDS: Final[dict[str, Field]] = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
 
 PATHS = (
     Path("plugins/catalog", read=read_catalog, in_namespaces=True, help="List the plugins in the catalog."),
     Path(
         "plugins/catalog/{type}",
-        fields=_TYPED,
+        fields=PLUGIN_FIELDS,
         list=list_plugins,
         in_namespaces=True,
         sudo=True,
@@ -97,29 +201,26 @@ PATHS = (
     ),
     Path(
         "plugins/catalog/{type}/{name}",
-        fields={**_TYPED, "command": Text("Command to run."), "sha256": Text("Hash of the binary.")},
+        fields={
+            **PLUGIN_FIELDS,
+            "command": Text("Name of the binary in plugin_directory."),
+            "sha256": Text("SHA-256 of the binary, in hexadecimal."),
+            "sha_256": Text("The older name of sha256."),
+            "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),
+            "args": _Words("Arguments of the command."),
+            "env": _Words("Environment variables of the plugin, as KEY=value.", secret=True),
+            "allowed_namespaces": StringList(
+                "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Kept if omitted."
+            ),
+            "oci_image": Unsupported(_NO_CONTAINERS),
+            "runtime": Unsupported(_NO_CONTAINERS),
+            "download": Unsupported("plugins are not downloaded; put the binary into plugin_directory"),
+        },
         read=read_plugin,
         in_namespaces=True,
-        update=reject_catalog_change,
-        delete=reject_catalog_change,
+        update=register_plugin,
+        delete=deregister_plugin,
         sudo=True,
-        help="Read a plugin.",
-    ),
-    Path(
-        "plugins/reload/backend",
-        fields={
-            "plugin": Text("Name of the plugin."),
-            "mounts": StringList("Mounts to reload."),
-            "scope": Text("Scope."),
-        },
-        update=reload_engines,
-        sudo=True,
-        help="Recreate the engines of a plugin.",
-    ),
-    Path(
-        "plugins/reload/{type}/{name}",
-        fields={**_TYPED, "scope": Text("Scope.")},
-        update=reload_plugin,
-        help="Recreate the engines of a plugin.",
+        help="Read, register or deregister a plugin.",
     ),
 )

@@ -66,6 +66,9 @@ sys/plugins/catalog get=plugins-catalog-list-plugins
 sys/plugins/catalog/{} get=plugins-catalog-list-plugins-with-type
 sys/plugins/catalog/{}/{} delete=plugins-catalog-remove-plugin-with-type
   get=plugins-catalog-read-plugin-configuration-with-type post=plugins-catalog-register-plugin-with-type
+sys/plugins/pins get=plugins-catalog-pins-list-pinned-versions
+sys/plugins/pins/{}/{} delete=plugins-catalog-pins-remove-pinned-version get=plugins-catalog-pins-read-pinned-version
+  post=plugins-catalog-pins-create-pinned-version
 sys/plugins/reload/backend post=plugins-reload-backends
 sys/plugins/reload/{}/{} post=reload-plugins
 sys/policies/acl get=policies-list-acl-policies

@@ -54,7 +54,8 @@ NOT_COMPARED = {
     "/sys/loggers*": "names each server's own loggers",
     "/sys/namespaces/{}": "needs Vault Enterprise",
     "/sys/storage/raft/snapshot-auto/*": "needs Vault Enterprise",
-    "/sys/plugins/catalog/*": "registers plugin binaries, which we reject",
+    "/sys/plugins/catalog/*": "needs a plugin binary; tests/interop/plugins compares it",
+    "/sys/plugins/pins/*": "needs a plugin binary; tests/interop/plugins compares it",
     "/sys/raw/{}": "holds each server's own records",
 }
 
