@@ -266,7 +266,7 @@ class Pipeline:
                 _require_and_truncate_list(response.data, request.page_limit)
         if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
             return response
-        return warn_of_ignored_fields(request, declaration, response)
+        return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
 
     def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
         if self._components.hold.is_held() and is_rejected_on_hold(route.type, declaration, request.operation):

@@ -163,6 +163,8 @@ class Request(Call):
     """Set after handling if the request has changed something, or may yet, even though it failed."""
     stores_input: bool = False
     """Set by a revocation that stores what the caller supplied. A namespace's byte limit does not fully exempt it."""
+    uses_all_data: bool = False
+    """Set by a handler that passed undeclared fields on to an external plugin, so that they cause no warning."""
     operation_token: "TokenEntry | None" = None
     """On a secondary site: the entry of `token`, if that is the DR operation token and is valid for the path."""
     lease: LeaseTerms | None = None

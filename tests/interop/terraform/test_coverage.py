@@ -47,7 +47,8 @@ EXCLUSIONS = {
         *("gcp_secret_roleset", "gcp_secret_*_account", "gcp_oauth2_access_token", "gcp_service_account_key"),
     ],
     "Strongroom does not sync to GitHub or Vercel": ["secrets_sync_g[hi]*", "secrets_sync_vercel_*"],
-    "external Go plugins, which Strongroom does not run": ["plugin", "plugin_pinned_version", "plugin_runtime*"],
+    "Strongroom runs no plugins in containers": ["plugin_runtime*"],
+    "they need a plugin binary, so tests/interop/plugins tests them": ["plugin", "plugin_pinned_version"],
     "they call Azure, which is a fake only in the engine's own tests": [
         "azure_secret_backend_role",
         "azure_access_credentials",

@@ -56,12 +56,20 @@ class MadeHere:
         await self.begin(write)
 
 
+class EmptyCatalog:
+    """A catalog without external plugins."""
+
+    def select_version(self, *_arguments, **_options) -> None:
+        return None
+
+
 class System:
     """A fake of the node services that engines use."""
 
     def __init__(self, clock: FakeClock, view: StorageView, mount: Mount) -> None:
         self.now = clock
         self.namespace = ROOT_NAMESPACE
+        self.external_plugins = EmptyCatalog()
         self.view = view
         self.blocking_calls = 0
         self.retried: list[str] = []

@@ -11,6 +11,13 @@ from msgspec.structs import replace
 from strongroom_node.engines.database.address import HOST_FIELDS, parse_address
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, DatabaseEngine
+from strongroom_node.engines.database.external.details import describe_details
+from strongroom_node.engines.database.external_connections import (
+    initialize_connection,
+    keep_engine_settings,
+    select_external_version,
+    update_external_connection,
+)
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
@@ -20,7 +27,7 @@ from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECO
 from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.password_policies import check_password_policy
@@ -30,6 +37,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
+from strongroom_storage.transaction import Transaction
 
 FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),
@@ -63,7 +71,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "disable_automated_rotation": Bool("Whether to suspend rotation_period and rotation_schedule."),
     "skip_static_role_import_rotation": Bool("Default of skip_import_rotation for the connection's static roles."),
     "rotation_policy": Ignored("there are no rotation policies; a failed rotation is retried until it succeeds"),
-    "plugin_version": Ignored("plugins are built in and have the server's version"),
+    "plugin_version": Text("Version of an external plugin. Default: the pinned, the unversioned or the latest one."),
     "self_managed": Unsupported("static roles are rotated by the connection's user; provide a username and password"),
     "auth_type": Unsupported("cloud IAM logins are not available; use a password or a client certificate"),
     "service_account_json": Ignored("it is used only with auth_type=gcp_iam, which is not available", secret=True),
@@ -105,8 +113,8 @@ def describe_connection(config: Config) -> dict[str, Any]:
         details["username"] = config.written_username or config.username
     return {
         **{name: getattr(config, name) for name in (*_RESPONSE_FIELDS, *_ROTATION_TIMES)},
-        "connection_details": with_whole_seconds(details),
-        "plugin_version": "",
+        "connection_details": describe_details(config) if config.is_external else with_whole_seconds(details),
+        "plugin_version": config.external_version,
         "rotation_policy": "",
         "root_credentials_rotate_statements": config.root_rotation_statements,
     }
@@ -114,8 +122,9 @@ def describe_connection(config: Config) -> dict[str, Any]:
 
 def update_connection(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
     """Apply a request to a connection. Without `may_decode`, the password is taken literally. Raises BadRequest."""
+    stored = keep_engine_settings(before) if before is not None and before.is_external else before or Config()
     config = select_period_or_schedule(
-        apply_request_fields(before or Config(), request, **_split_certificate_and_key(request)), request
+        apply_request_fields(stored, request, **_split_certificate_and_key(request)), request
     )
     plugin = registry.load_plugin(config.plugin_name)
     if plugin.parse_url is not None:
@@ -133,7 +142,7 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
     # After a failed login, the next password of a pending rotation is sent too.
-    if before is not None and (password != config.root.given.password or config.root.next):
+    if before is not None and not before.is_external and (password != config.root.given.password or config.root.next):
         _require_same_server(before, config)
     if config.host and not config.username:
         raise BadRequest("error creating database object: username cannot be empty")
@@ -190,6 +199,8 @@ def _split_certificate_and_key(request: Request) -> dict[str, str]:
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a connection, after a test login if `verify_connection` is set."""
     name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
+    if (version := select_external_version(engine, before, request)) is not None:
+        return await _write_external(engine, request, before, version)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_decode = update_connection(before, request), True
@@ -214,20 +225,47 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             if tx.list_page(USERS + name, limit=1)
             else []
         )
-        CONFIGS.put(tx, name, before, config)
-        if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
-            now = engine.system.now()
-            next_rotation = config.rotation_times.compute_after_step(config.root, now)
-            task = engine.system.task(ROTATE.name, name)
-            if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
-                next_rotation = min(next_rotation or task.at, task.at)  # `root-creds` may have disclosed the password
-            engine.system.schedule(tx, ROTATE.name, name, next_rotation, name)
+        _put_connection(engine, tx, name, before, config)
     await tx.commit()
     await engine.system.retry_removals(name)
     warnings.append(check_password_policy(engine.system, config.password_policy))
     warnings += _list_setting_warnings(request, config, database.plugin.dialect)
+    if request.get("plugin_version"):
+        return Response(warnings=[*filter(None, warnings), "plugin_version has no effect: the plugin is built in"])
     text = "; ".join(filter(None, warnings))
     return build_empty_response(text) if text else None
+
+
+async def _write_external(
+    engine: DatabaseEngine, request: Request, before: Config | None, version: str
+) -> Response | None:
+    """Create or update a connection whose settings an external plugin validates."""
+    name = CONFIGS.key(request)
+    config = update_external_connection(before, request, version)
+    RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
+    config = await initialize_connection(engine, name, config)
+    with engine.view.transaction() as tx:
+        if CONFIGS.get(tx, name) != before:  # a rotation may have stored another password
+            raise Unavailable("the connection was modified concurrently; retry the request")
+        _put_connection(engine, tx, name, before, config)
+    await tx.commit()
+    engine.evict_connection(name)
+    await engine.system.retry_removals(name)
+    request.uses_all_data = True
+    warning = check_password_policy(engine.system, config.password_policy)
+    return build_empty_response(warning) if warning else None
+
+
+def _put_connection(engine: DatabaseEngine, tx: Transaction, name: str, before: Config | None, config: Config) -> None:
+    """Write a connection, and schedule the rotation of its root password."""
+    CONFIGS.put(tx, name, before, config)
+    if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
+        now = engine.system.now()
+        next_rotation = config.rotation_times.compute_after_step(config.root, now)
+        task = engine.system.task(ROTATE.name, name)
+        if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
+            next_rotation = min(next_rotation or task.at, task.at)  # `root-creds` may have disclosed the password
+        engine.system.schedule(tx, ROTATE.name, name, next_rotation, name)
 
 
 def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -> list[str]:
@@ -250,7 +288,7 @@ def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -
 
 def _build_server_change_warning(before: Config | None, config: Config) -> str:
     """Return a warning if a connection with existing users now points to a different server, otherwise ""."""
-    if before is None:
+    if before is None or before.is_external:
         return ""
     try:
         old_address, new_address = (parse_address(connection).address for connection in (before, config))
@@ -295,12 +333,14 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
             CONFIGS.put(tx, name, before, None)
             engine.system.schedule(tx, ROTATE.name, name, 0)
     await tx.commit()
+    if before is not None and before.is_external:
+        engine.evict_connection(name)
     return None
 
 
 async def _reset_connection(engine: DatabaseEngine, request: Request) -> Response | None:
     """Close a connection's session and retry its pending revocations. The next operation reconnects."""
-    engine.get_database(CONFIGS.key(request), include_deleted=True)
+    engine.get_config(CONFIGS.key(request), include_deleted=True)
     engine.evict_connection(CONFIGS.key(request))
     await engine.system.retry_removals(CONFIGS.key(request))
     return None

@@ -7,11 +7,12 @@ from functools import partial
 from operator import methodcaller
 from typing import Any, Final
 
+from strongroom_node.engines.database import external_users
 from strongroom_node.engines.database.database import REVOCATION_TIMEOUT_SECONDS, Database
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import StatementRejected, UserChange, UserRemoval
 from strongroom_node.engines.database.records import CONFIGS, ROLES, Role, build_user_key, delete_user_entries
-from strongroom_node.engines.database.roles import require_allowed
+from strongroom_node.engines.database.roles import require_allowed, require_credential_type
 from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.engine import SecretType
@@ -43,9 +44,27 @@ def format_expiration(expires_at: float) -> str:
 
 
 async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Create a user, in the order of steps that `sdk/intents.py` describes."""
+    """Create a user through the built-in or external plugin of the role's connection."""
     name = ROLES.key(request)
-    role, database = _require_allowed_role(engine, name)
+    role = ROLES.get(engine.view, name)
+    if role is None:
+        raise BadRequest(f"unknown role: {name}")
+    config = engine.get_config(role.db_name)
+    require_allowed(name, config)
+    require_credential_type(role.credential_type, config)
+    if not config.is_external:
+        return await _issue_with_intent(engine, request, name, role)
+    secret = Secret(
+        USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=_build_revocation_data(name, role, "")
+    )
+    return await external_users.issue_credentials(engine, request, role, secret, EXPIRY_GRACE_SECONDS)
+
+
+async def _issue_with_intent(engine: DatabaseEngine, request: Request, name: str, role: Role) -> Response:
+    """Create a user, in the order of steps that `sdk/intents.py` describes."""
+    database = engine.get_database(role.db_name)
+    if not _parse_creation_statements(role, database):
+        raise BadRequest(format_multierror("empty creation statements"))
     engine.system.connection(role.db_name).require()
     server = await database.get_server_info()
 
@@ -125,18 +144,6 @@ async def _create_user(
         raise BadRequest(format_multierror(f"failed to execute query: {'; '.join(error.messages)}")) from None
 
 
-def _require_allowed_role(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:
-    """Return a role and its database. Raises BadRequest if the role is unknown, not allowed or has no statements."""
-    role = ROLES.get(engine.view, name)
-    if role is None:
-        raise BadRequest(f"unknown role: {name}")
-    database = engine.get_database(role.db_name)
-    require_allowed(name, database.config)
-    if not _parse_creation_statements(role, database):
-        raise BadRequest(format_multierror("empty creation statements"))
-    return role, database
-
-
 def _parse_creation_statements(role: Role, database: Database) -> tuple[Statement, ...]:
     """Parse a role's creation statements, or else the plugin's default."""
     plugin = database.plugin
@@ -176,8 +183,15 @@ async def _resolve_renewal_ttls(engine: DatabaseEngine, request: Request) -> Res
 async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
     """Update the user's expiry time in the database."""
     data = request.secret_data
-    role, database = _find_user_role(engine, data), engine.get_database(data["db_name"], include_deleted=True)
+    role = _find_user_role(engine, data)
     role_statements = () if role is None else role.renew_statements
+    if engine.get_config(data["db_name"], include_deleted=True).is_external:
+        external = engine.get_external_database(data["db_name"], include_deleted=True)
+        await external_users.extend_expiry(
+            external, data["username"], role_statements, expire_time + EXPIRY_GRACE_SECONDS
+        )
+        return
+    database = engine.get_database(data["db_name"], include_deleted=True)
     statements = parse_statements(role_statements or [database.plugin.renew_statement], database.plugin.dialect)
     if statements:
         values = {"name": data["username"], "expiration": format_expiration(expire_time)}
@@ -200,6 +214,12 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for request in requests:
         by_connection.setdefault(request.secret_data["db_name"], []).append(request.secret_data)
     for connection, users in by_connection.items():
+        if engine.get_config(connection, include_deleted=True).is_external:
+            for user in users:
+                if not user.get("mark"):  # an unfinished user of a former built-in plugin may be another's
+                    statements = _get_revocation_statements(engine, user)
+                    await external_users.revoke_user(engine, connection, user["username"], statements)
+            continue
         database = engine.get_database(connection, include_deleted=True)
         batch = []
         for user in users:
@@ -253,10 +273,13 @@ def _is_owned_by_lease(source: StorageView | Transaction, connection: str, user:
     return lease_id is None or source.get(build_user_key(connection, user["username"])) == lease_id.encode()
 
 
-async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> UserRemoval:
+def _get_revocation_statements(engine: DatabaseEngine, user: dict[str, Any]) -> Sequence[str]:
     role = _find_user_role(engine, user)
-    custom_statements = user["revocation_statements"] if role is None else role.revocation_statements
-    statements = parse_statements(custom_statements, database.plugin.dialect)
+    return tuple(user["revocation_statements"]) if role is None else role.revocation_statements
+
+
+async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> UserRemoval:
+    statements = parse_statements(_get_revocation_statements(engine, user), database.plugin.dialect)
     change = await engine.render_statements(database, statements, {"name": user["username"]})
     config = database.config
     return UserRemoval(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
@@ -272,7 +295,14 @@ PATHS = (
         fields={"name": Text("Name of the role.", of="roles")},
         read=_issue_credentials,
         where=Where.ACTIVE,
-        response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        response_fields={
+            "username": Text("Name of the user."),
+            "password": Text("Password of the user.", secret=True),
+            "rsa_private_key": Text("Private key of the user, for that credential type.", secret=True),
+            "client_certificate": Text("Certificate of the user, for that credential type."),
+            "private_key": Text("Private key of client_certificate.", secret=True),
+            "private_key_type": Text("Type of private_key."),
+        },
         side_effects=True,
         help="Generate a database user, which is deleted when its lease expires.",
     ),

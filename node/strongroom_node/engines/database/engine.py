@@ -1,14 +1,17 @@
 """A database mount and its open connections."""
 
+import asyncio
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from functools import partial
+from typing import Any, Final, TypeVar
 
 import msgspec
 
 from strongroom_node.engines.database.address import parse_address
 from strongroom_node.engines.database.database import Database
+from strongroom_node.engines.database.external.client import ExternalDatabase
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.port import UserChange
 from strongroom_node.engines.database.plugins.scram import compute_scram_verifier
@@ -20,6 +23,8 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
+
+T = TypeVar("T")
 
 PLAINTEXT_AUTHENTICATION: Final = "password"
 """The `password_authentication` value that sends the password itself instead of a SCRAM verifier."""
@@ -36,6 +41,8 @@ class DatabaseEngine(Engine):
         """Initialize the mount. Connections are opened on first use."""
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
+        self._external: dict[str, ExternalDatabase] = {}
+        self._uninterruptible: set[asyncio.Task[Any]] = set()
         self._background_tasks = BackgroundTasks()
         self._next_password: tuple[str, str] | None = None
         """A pregenerated password under the default policy, with its SCRAM verifier."""
@@ -73,6 +80,8 @@ class DatabaseEngine(Engine):
 
     def create_database_client(self, name: str, config: Config) -> Database:
         """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
+        if config.is_external:
+            raise BadRequest(f"this is not available for the external plugin {config.plugin_name}")
         plugin = registry.load_plugin(config.plugin_name)
         address = parse_address(config).address
         if any(host.startswith("/") for host, _ in address.hosts):  # the server may trust the node's system user
@@ -81,7 +90,38 @@ class DatabaseEngine(Engine):
             self.system.require_host_identity("set sslmode in connection_url to disable, require or verify-full")
         return Database(config, plugin, address, lambda: self.system.connection(name))
 
+    def get_external_database(self, name: str, *, include_deleted: bool = False) -> ExternalDatabase:
+        """Return the cached client of a connection's external plugin. Raises BadRequest for an unknown name."""
+        config = self.get_config(name, include_deleted=include_deleted)
+        if not config.is_external:
+            raise BadRequest(f'the connection "{name}" was modified concurrently; retry the request')
+        database = self._external.get(name)
+        if database is None or database.config != config:
+            self.evict_connection(name)
+            database = self._external[name] = self.create_external_client(name, config)
+        if self._is_closed:
+            self.evict_connection(name)  # it serves this request and then closes
+        return database
+
+    def create_external_client(self, name: str, config: Config) -> ExternalDatabase:
+        """Create the client of an external plugin from a configuration, which need not be stored."""
+        open_plugin = partial(
+            self.system.external_plugins.open,
+            "database",
+            config.plugin_name,
+            config.external_version,
+            self.mount.accessor,
+        )
+        return ExternalDatabase(config, open_plugin, lambda: self.system.connection(name))
+
     # --- helpers for request handlers
+
+    async def run_to_completion(self, work: Coroutine[Any, Any, T]) -> T:
+        """Await work that continues if the request is canceled, because only its end records what it has created."""
+        task = asyncio.ensure_future(work)
+        self._uninterruptible.add(task)
+        task.add_done_callback(self._uninterruptible.discard)
+        return await asyncio.shield(task)
 
     async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
         """Parse statements in a thread, so that `parse_statements` finds them cached. The largest take 0.1 s."""
@@ -144,12 +184,17 @@ class DatabaseEngine(Engine):
         cached = self._databases.pop(name, None)
         if cached is not None:
             cached[1].close()
+        if (external := self._external.pop(name, None)) is not None:
+            self._background_tasks.spawn("closing", external.close())
 
     async def close(self) -> None:
         """Close all sessions."""
         self._is_closed = True
-        for name in list(self._databases):
+        for name in [*self._databases, *self._external]:
             self.evict_connection(name)
+        await asyncio.gather(*map(asyncio.shield, self._uninterruptible), return_exceptions=True)
+        if "closing" in self._background_tasks:
+            await self._background_tasks.join()
 
     async def close_idle_sessions(self) -> float:
         """Close idle sessions. Return when to check again."""

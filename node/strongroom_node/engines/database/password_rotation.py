@@ -80,7 +80,7 @@ class PasswordRotation:
             if has_old_password and len(self._statements) == 1:
                 raise PasswordRejected from None
             if has_old_password or await self._database.try_login(Account(username=username, password=password)):
-                raise _build_unknown_outcome_error(self._rejection_reason) from None
+                raise build_unknown_outcome_error(self._rejection_reason) from None
             self.warning = f"the password was changed, but a rotation statement failed: {self._rejection_reason}"
         self._was_set = True
 
@@ -99,13 +99,13 @@ class PasswordRotation:
             try:
                 await self._run_statements(username, self._old_account.password)
             except (StatementRejected, PartlyApplied):
-                raise _build_unknown_outcome_error(failure) from None
+                raise build_unknown_outcome_error(failure) from None
             self._rejection_reason = (
                 f"only the old password logs in, so it stays; check the rotation statements: {failure}"
             )
             raise PasswordRejected
         if is_root:  # the connection tries both passwords, and nothing could reset a wrong one
-            raise _build_unknown_outcome_error(failure)
+            raise build_unknown_outcome_error(failure)
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
 
     async def _has_old_password(self) -> bool:
@@ -121,7 +121,8 @@ class PasswordRotation:
         self.warning = warning or ""
 
 
-def _build_unknown_outcome_error(cause: str) -> RotationOutcomeUnknown:
+def build_unknown_outcome_error(cause: str) -> RotationOutcomeUnknown:
+    """Return the error of a rotation that must keep both passwords."""
     return RotationOutcomeUnknown(
         f"error setting credentials: {cause}; the password may have changed, so the old and the new one are both "
         "stored until a retry succeeds"

@@ -2,7 +2,7 @@
 
 import hmac
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -15,6 +15,9 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 
 SALT_BYTES: Final = 16
+
+CREDENTIAL_TYPES: Final = ("password", "rsa_private_key", "client_certificate")
+"""Vault's credential types, in the order of their numbers. The built-in plugins support only passwords."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -59,6 +62,14 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ca_cert: str = ""
     written_username: str | None = None
     """The field `username`, which reads return, if the URL overrides it with a user of its own."""
+    details: dict[str, Any] | None = None
+    """The settings of an external plugin, without the root password; None for a built-in plugin."""
+    external_version: str = ""
+
+    @property
+    def is_external(self) -> bool:
+        """Return whether `plugin_name` names a binary of the catalog."""
+        return self.details is not None
 
     @property
     def username(self) -> str:

@@ -1,13 +1,16 @@
 """Roles for dynamic credentials."""
 
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.external.credential_types import validate_key_settings
+from strongroom_node.engines.database.external.details import list_credential_types
 from strongroom_node.engines.database.plugins import registry
-from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role
+from strongroom_node.engines.database.records import CONFIGS, CREDENTIAL_TYPES, ROLES, STATIC, Config, Role
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.statements import (
     MYSQL,
@@ -25,9 +28,6 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
 
-CREDENTIAL_TYPES: Final = ("password", "rsa_private_key", "client_certificate")
-"""Vault's credential types. The built-in plugins support only passwords."""
-
 STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_statements", "rollback_statements")
 
 FIELDS: Final = {
@@ -43,34 +43,45 @@ FIELDS: Final = {
     ),
     "default_ttl": Duration("Default lease TTL of users.", common=True),
     "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
-    "credential_type": Text("Type of credentials: password.", default="password"),
-    "credential_config": KeyValue("For passwords: password_policy.", ignores_null=True),
+    "credential_type": Text(
+        "password, or with an external plugin rsa_private_key or client_certificate.", default="password"
+    ),
+    "credential_config": KeyValue("Settings of the credential type, such as password_policy.", ignores_null=True),
     "reassign_to": Text("Role that gets the objects of revoked users; overrides the connection's setting."),
 }
 
 
-def validate_credential_type(credential_type: str, config: dict[str, str]) -> None:
-    """Raise BadRequest for an unsupported credential type or configuration."""
+def require_credential_type(credential_type: str, config: Config | None) -> None:
+    """Raise BadRequest unless a connection's plugin supports a credential type. A missing one supports passwords."""
     if credential_type not in CREDENTIAL_TYPES:
         raise BadRequest(f'invalid credential_type "{credential_type}"')
-    if credential_type != "password":
+    if credential_type not in list_credential_types(config or Config()):
         raise BadRequest(f'unsupported credential_type: "{credential_type}"')
-    unknown = config.keys() - {"password_policy"}
-    if unknown:
+
+
+def validate_credential_type(credential_type: str, settings: dict[str, str], config: Config | None) -> None:
+    """Raise BadRequest for an unsupported credential type or invalid `credential_config`."""
+    require_credential_type(credential_type, config)
+    if credential_type != "password":
+        validate_key_settings(credential_type, settings)
+    elif unknown := settings.keys() - {"password_policy"}:
         raise BadRequest(f"credential_config for passwords does not support {', '.join(sorted(unknown))}")
 
 
-def _build_role(before: Role | None, request: Request) -> Role:
+def _build_role(engine: DatabaseEngine, before: Role | None, request: Request) -> Role:
     role = apply_request_fields(before or Role(), request)
     if not role.db_name:
         raise BadRequest("database name is required")
-    validate_credential_type(role.credential_type, role.credential_config)
+    validate_credential_type(role.credential_type, role.credential_config, CONFIGS.get(engine.view, role.db_name))
     return role
 
 
 def describe_role(role: Role) -> dict[str, Any]:
-    """Describe a role for a read response."""
+    """Describe a role for a read response, omitting the private key of its CA."""
     data = msgspec.structs.asdict(role)
+    data["credential_config"] = {
+        name: value for name, value in role.credential_config.items() if name != "ca_private_key"
+    }
     return {name: value for name, value in data.items() if value or name not in {"credential_config", "reassign_to"}}
 
 
@@ -86,7 +97,7 @@ def require_allowed(name: str, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. Its connection need not exist yet."""
-    role = _build_role(ROLES.find(engine, request), request)
+    role = _build_role(engine, ROLES.find(engine, request), request)
     if STATIC.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")
     config = CONFIGS.get(engine.view, role.db_name)
@@ -95,7 +106,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         warnings.append(warning)
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
-    await ROLES.change(engine, request, _build_role)
+    await ROLES.change(engine, request, partial(_build_role, engine))
     await engine.system.retry_removals(role.db_name)
     return build_empty_response("; ".join(warnings)) if warnings else None
 
@@ -111,10 +122,10 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
         ]
 
     if config is not None:
-        plugin = registry.load_plugin(config.plugin_name)
-        warnings = check_fields(plugin.dialect)
-        unused = [field for field in plugin.unused_statements if getattr(role, field)]
-        warnings += [f"{config.plugin_name} ignores {field}" for field in unused]
+        plugin = None if config.is_external else registry.load_plugin(config.plugin_name)
+        warnings = [] if plugin is None else check_fields(plugin.dialect)
+        unused = ["reassign_to"] if plugin is None else plugin.unused_statements
+        warnings += [f"{config.plugin_name} ignores {field}" for field in unused if getattr(role, field)]
         if not matches_any(name, config.allowed_roles):
             warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
         return warnings

@@ -4,6 +4,7 @@ from functools import partial
 from typing import Final
 
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.external_rotation import rotate_root
 from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import CONFIGS
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -27,6 +28,9 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         config = CONFIGS.get(engine.view, name)
         if config is None:
             return ""
+        if config.is_external:
+            await rotate_root(engine, name, partial(SCHEDULER.store_step, engine, name, is_task=is_task))
+            return ""
 
         async def store(before: Passwords, after: Passwords) -> None:
             await SCHEDULER.store_step(engine, name, before, after, is_task=is_task)
@@ -40,7 +44,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
     name = CONFIGS.key(request)
-    engine.get_database(name)
+    engine.get_config(name)
     warning = await _rotate(engine, name)
     return build_empty_response(warning) if warning else None
 

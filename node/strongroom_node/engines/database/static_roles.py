@@ -8,10 +8,16 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import ConnectionNotConfigured, DatabaseEngine
+from strongroom_node.engines.database.external_rotation import rotate_static_role
 from strongroom_node.engines.database.password_rotation import PasswordRotation, RotationOutcomeUnknown
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
 from strongroom_node.engines.database.role_warnings import list_statement_warnings
-from strongroom_node.engines.database.roles import RoleNotAllowed, require_allowed, validate_credential_type
+from strongroom_node.engines.database.roles import (
+    RoleNotAllowed,
+    require_allowed,
+    require_credential_type,
+    validate_credential_type,
+)
 from strongroom_node.engines.database.statements import StatementsField, parse_statements
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
@@ -39,8 +45,8 @@ FIELDS: Final = {
     "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "rotation_statements": StatementsField("Statements that rotate the password. Default: the plugin's."),
-    "credential_type": Text("Type of credentials: password.", default="password"),
-    "credential_config": KeyValue("For passwords: password_policy.", ignores_null=True),
+    "credential_type": Text("password, or with an external plugin rsa_private_key.", default="password"),
+    "credential_config": KeyValue("Settings of the credential type, such as password_policy.", ignores_null=True),
     "skip_import_rotation": Bool("Whether to skip the initial rotation and start with `password`."),
     "password": Text("Current password of the user.", secret=True),
     "self_managed_password": Unsupported(
@@ -58,7 +64,7 @@ SCHEDULER: Final = RotationScheduler("rotate-role", STATIC, noun="role", get_sys
 _log = structlog.get_logger("database")
 
 
-def _build_role(before: StaticRole | None, request: Request, now: float) -> StaticRole:
+def _build_role(engine: DatabaseEngine, before: StaticRole | None, request: Request, now: float) -> StaticRole:
     role = apply_request_fields(before or StaticRole(), request)
     if not role.db_name:
         raise BadRequest("database name is a required field")
@@ -68,7 +74,13 @@ def _build_role(before: StaticRole | None, request: Request, now: float) -> Stat
         raise BadRequest("cannot update static account username")
     role = select_period_or_schedule(role, request)
     role.rotation_times.validate(now, is_required=True)
-    validate_credential_type(role.credential_type, role.credential_config)
+    if role.credential_type == "client_certificate":
+        raise BadRequest('unsupported credential_type: "client_certificate"')
+    validate_credential_type(role.credential_type, role.credential_config, CONFIGS.get(engine.view, role.db_name))
+    if before is not None and before.credential_type != role.credential_type:
+        raise BadRequest("cannot update the credential_type of a static role: delete the role and create it again")
+    if role.credential_type != "password" and request.get("password"):
+        raise BadRequest(f"password cannot be set for the credential_type {role.credential_type}")
     return role
 
 
@@ -81,23 +93,24 @@ def _require_usable(name: str, role: StaticRole, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. If the database rejects the initial rotation, the write is reverted."""
-    role = _build_role(STATIC.find(engine, request), request, engine.system.now())
-    if config := CONFIGS.get(engine.view, role.db_name):
+    role = _build_role(engine, STATIC.find(engine, request), request, engine.system.now())
+    if (config := CONFIGS.get(engine.view, role.db_name)) and not config.is_external:
         await engine.preload_statements(config.plugin_name, role.rotation_statements)
     name, now = STATIC.key(request), engine.system.now()
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)  # includes a password that a rotation may just have stored
-        role = _build_role(before, request, now)
+        role = _build_role(engine, before, request, now)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
-        database = engine.get_database(role.db_name)
-        _require_usable(name, role, database.config)
-        statements = parse_statements(role.rotation_statements, database.plugin.dialect)
+        config = engine.get_config(role.db_name)
+        database = None if config.is_external else engine.get_database(role.db_name)
+        _require_usable(name, role, config)
+        statements = () if database is None else parse_statements(role.rotation_statements, database.plugin.dialect)
         warnings = list(list_statement_warnings("rotation_statements", statements))
         warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
-        skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)
+        skips = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
         needs_initial_rotation = is_new and not (may_skip and skips)
         if needs_initial_rotation:
             engine.system.require_no_hold()
@@ -119,7 +132,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except BadRequest as error:
             await SCHEDULER.replace_existing(engine, name, before)  # the database is unchanged
             raise BadRequest(format_multierror("; ".join(error.messages))) from None
-    if is_new and role.second_username:
+    if is_new and role.second_username and database is not None:
         warnings.append(await _warn_if_memberships_differ(database, role))
     warning = "; ".join(filter(None, warnings))
     return build_empty_response(warning) if warning else None
@@ -159,9 +172,14 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         if role is None:
             return ""
         store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
-        database = engine.get_database(role.db_name)
-        _require_usable(name, role, database.config)
+        config = engine.get_config(role.db_name)
+        _require_usable(name, role, config)
+        require_credential_type(role.credential_type, config)
         engine.suspended_roles.pop(name, None)
+        if config.is_external:
+            await rotate_static_role(engine, role, store)
+            return ""
+        database = engine.get_database(role.db_name)
         rotation = PasswordRotation(engine, database, role.rotation_statements, role.credential_config, store)
         await rotation.run(role.passwords)
         if rotation.warning:
@@ -218,7 +236,10 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     if role is None:
         raise BadRequest(f"unknown role: {name}")
     require_allowed(name, engine.get_config(role.db_name))
-    return SCHEDULER.build_credentials(engine, name, role)
+    response = SCHEDULER.build_credentials(engine, name, role)
+    if role.credential_type != "password" and response.data is not None:
+        response.data = {key.replace("password", role.credential_type): value for key, value in response.data.items()}
+    return response
 
 
 ROTATE: Final = TaskType(SCHEDULER.task, _run_scheduled_rotation)
@@ -243,6 +264,7 @@ PATHS = (
         response_fields={
             "username": Text("Name of the user."),
             "password": Text("Password of the user.", secret=True),
+            "rsa_private_key": Text("Private key of the user, for that credential type.", secret=True),
             "ttl": Duration("Time until the next rotation."),
             "rotation_period": Duration("Interval between rotations."),
             "rotation_schedule": Text("Schedule of rotations."),

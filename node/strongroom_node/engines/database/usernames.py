@@ -13,6 +13,11 @@ _QUOTE_CHARACTERS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
 """Callers control display names, and a database parses an `EXECUTE` string twice: a name must not close a quote."""
 
 
+def sanitize_display_name(display_name: str) -> str:
+    """Replace the characters with which a caller's name could escape from a statement."""
+    return display_name.translate(_QUOTE_CHARACTERS)
+
+
 @lru_cache(maxsize=64)
 def _compile_template(text: str) -> UsernameTemplate:
     return UsernameTemplate(text, FIELDS)
@@ -29,7 +34,7 @@ def generate_username(
     template: str, plugin: DatabasePlugin, display_name: str, role: str, now: float
 ) -> GeneratedUsername:
     """Generate a username from a template, or from the plugin's default if it is empty. Raises BadRequest."""
-    values = dict(zip(FIELDS, (display_name.translate(_QUOTE_CHARACTERS), role), strict=True))
+    values = dict(zip(FIELDS, (sanitize_display_name(display_name), role), strict=True))
     try:
         compiled_template = _compile_template(template or plugin.username_template)
         name, second_name = compiled_template.fill(values, now), compiled_template.fill(values, now)

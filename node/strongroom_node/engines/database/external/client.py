@@ -1,0 +1,126 @@
+"""One connection's instance of an external plugin."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, TypeVar
+
+from strongroom_node.engines.database.external import messages
+from strongroom_node.engines.database.external.details import build_details, redact_error
+from strongroom_node.engines.database.records import Config
+from strongroom_node.plugin_host.errors import PluginCallRejected
+from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable
+from strongroom_node.sdk.external_plugins import PluginChannel
+
+T = TypeVar("T")
+
+CALL_TIMEOUT_SECONDS: Final = 25.0
+"""A revocation may need `Initialize` and `DeleteUser`, and the lease store allows it one minute."""
+
+
+class PluginRejected(BadRequest):
+    """The plugin returned an error. The protocol does not say whether the database was changed."""
+
+
+class ExternalDatabase:
+    """Calls a plugin with one configuration. The instance is opened on first use, and again after a crash or reload."""
+
+    def __init__(
+        self, config: Config, open_plugin: Callable[[], Awaitable[PluginChannel]], connection: Callable[[], Connection]
+    ) -> None:
+        """Initialize without starting the plugin. `connection` returns the node's health record for the database."""
+        self.config = config
+        self._open_plugin = open_plugin
+        self._connection = connection
+        self._channel: PluginChannel | None = None
+        self._opening = asyncio.Lock()
+        self._calls_in_flight = 0
+        self._is_closed = False
+        self._has_failed = False
+
+    async def initialize_once(self, *, verify: bool, password: str | None = None) -> dict[str, Any]:
+        """Initialize a separate instance, and return the settings that the plugin wants stored.
+
+        With `verify`, this tests the login of the root user, or another password of it. Raises PluginRejected.
+        """
+        channel, details = await self._initialize(password, verify=verify)
+        await channel.close()
+        return details
+
+    async def call(
+        self, operation: str, method: str, message: Any, reply_type: type[T], secrets: Sequence[str] = ()
+    ) -> T:
+        """Call a method. `operation` is the label for metrics, and errors never contain `secrets`.
+
+        Raises PluginRejected, SystemUnreachable if nothing was sent, or PluginFailed if there was no response.
+        """
+        self._calls_in_flight += 1
+        try:
+            with self._connection().track_call(operation):
+                return await self._send(await self._get_channel(), method, message, reply_type, secrets)
+        except RequestError:
+            self._has_failed = True
+            raise
+        finally:
+            self._calls_in_flight -= 1
+            if self._is_closed:
+                await self.close()
+
+    async def close(self) -> None:
+        """Close the instance now, or else when the last call in flight ends."""
+        self._is_closed = True
+        if not self._calls_in_flight:
+            await self._release_channel()
+
+    async def _get_channel(self) -> PluginChannel:
+        """Return an initialized instance.
+
+        After an error it is initialized again, unless other calls use it. The protocol has no error for an outage, so
+        only the failed login shows that revocations must wait instead of using up their attempts.
+        """
+        with self._connection().track_waiting():
+            async with self._opening:
+                is_suspect = self._has_failed and self._calls_in_flight == 1
+                if self._channel is not None and self._channel.is_alive and not is_suspect:
+                    return self._channel
+                await self._release_channel()
+                try:
+                    self._channel = await self._log_in()
+                except BadRequest as error:  # also a plugin that is not in the catalog
+                    raise SystemUnreachable(*error.messages) from None
+                self._has_failed = False
+                return self._channel
+
+    async def _log_in(self) -> PluginChannel:
+        """Initialize an instance, trying the pending root password too during a rotation."""
+        pending = self.config.root.next
+        try:
+            return (await self._initialize(None, verify=self.config.verify_connection or bool(pending)))[0]
+        except PluginRejected:
+            if not pending:
+                raise
+            return (await self._initialize(pending, verify=True))[0]
+
+    async def _initialize(self, password: str | None, *, verify: bool) -> tuple[PluginChannel, dict[str, Any]]:
+        details = build_details(self.config, password)
+        request = messages.Initialization(messages.encode_struct(details), verify)
+        channel = await self._open_plugin()
+        try:
+            reply = await self._send(channel, "Initialize", request, messages.Initialization, [password or ""])
+        except BaseException:
+            await channel.close()
+            raise
+        return channel, (reply.config and messages.decode_struct(reply.config)) or details
+
+    async def _send(
+        self, channel: PluginChannel, method: str, message: Any, reply_type: type[T], secrets: Sequence[str]
+    ) -> T:
+        try:
+            return await channel.call(messages.SERVICE + method, message, reply_type, timeout=CALL_TIMEOUT_SECONDS)
+        except PluginCallRejected as error:
+            raise PluginRejected(redact_error(error.reason, self.config, secrets)) from None
+
+    async def _release_channel(self) -> None:
+        channel, self._channel = self._channel, None
+        if channel is not None:
+            await channel.close()

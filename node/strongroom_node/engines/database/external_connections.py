@@ -1,0 +1,79 @@
+"""Build and verify the configuration of a connection that an external plugin serves."""
+
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.external.client import PluginRejected
+from strongroom_node.engines.database.external.details import apply_details, build_details
+from strongroom_node.engines.database.plugins import registry
+from strongroom_node.engines.database.records import Config
+from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.rotation.password_schedule import select_period_or_schedule
+
+ENGINE_SETTINGS: Final = (
+    *("plugin_name", "allowed_roles", "verify_connection", "password_policy", "root_rotation_statements", "hide_root"),
+    *("rotation_period", "rotation_schedule", "rotation_window", "disable_automated_rotation"),
+    "skip_static_role_import_rotation",
+)
+"""The settings that the engine interprets. All other fields of a request are the plugin's."""
+
+_NOT_PASSED: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version", "rotation_policy"})
+
+
+def select_external_version(engine: DatabaseEngine, before: Config | None, request: Request) -> str | None:
+    """Return the version of the external plugin that a written connection uses, or None for a built-in plugin.
+
+    A connection keeps its plugin until a request names another plugin or version, whatever is registered later.
+    """
+    plugin_name = request.get("plugin_name", before.plugin_name if before else "")
+    requested = request.get("plugin_version", "")
+    if before is not None and before.plugin_name == plugin_name and requested in {"", before.external_version}:
+        return before.external_version if before.is_external else None
+    has_builtin = plugin_name in registry.list_names()
+    return engine.system.external_plugins.select_version("database", plugin_name, requested, has_builtin=has_builtin)
+
+
+def keep_engine_settings(config: Config) -> Config:
+    """Return a connection without what belongs to its plugin, so that another plugin never receives its password."""
+    return Config(**{name: getattr(config, name) for name in ENGINE_SETTINGS})
+
+
+def update_external_connection(before: Config | None, request: Request, version: str) -> Config:
+    """Apply a request to a connection. Raises BadRequest."""
+    config = before or Config()
+    if not config.is_external or request.get("plugin_name", config.plugin_name) != config.plugin_name:
+        config = keep_engine_settings(config)
+    changes: dict[str, Any] = {
+        name: tuple(value) if isinstance(value, list) else value
+        for name, value in request.fields.items()
+        if name in ENGINE_SETTINGS
+    }
+    changes["hide_root"] = config.hide_root or changes.get("hide_root", False)
+    stored = build_details(config)
+    details = {name: value for name, value in request.data.items() if name not in _NOT_PASSED}
+    updated = apply_details(replace(config, external_version=version, **changes), stored | details)
+    password = config.root.given.password
+    is_password_protected = config.hide_root and password and updated.root.given.password == password
+    is_password_provided = details.get("password") == password and not config.root.next
+    if is_password_protected and not is_password_provided and updated.details != config.details:
+        # Any of the plugin's settings may name the server.
+        raise BadRequest("hide_root is set: provide the password too, because it is never sent to another host")
+    return select_period_or_schedule(updated, request)
+
+
+async def initialize_connection(engine: DatabaseEngine, name: str, config: Config) -> Config:
+    """Let the plugin validate a configuration, and return it with the plugin's changes. Raises BadRequest."""
+    database = engine.create_external_client(name, config)
+    try:
+        try:
+            details = await database.initialize_once(verify=config.verify_connection)
+        except PluginRejected:
+            if not config.root.next:
+                raise
+            details = await database.initialize_once(verify=True, password=config.root.next)
+    except (BadRequest, Internal, SystemUnreachable) as error:
+        raise BadRequest(f"error creating database object: {'; '.join(error.messages)}") from None
+    return apply_details(config, details | {"password": config.root.given.password})
