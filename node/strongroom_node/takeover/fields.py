@@ -45,6 +45,11 @@ class JSONFields:
         """Return the names of an object that is a map. This does not count as reading its values."""
         return list(self._values)
 
+    def read_all(self) -> dict[str, Any]:
+        """Return the whole object, with its zero values, for an external plugin that interprets it itself."""
+        self._read.update(self._values)
+        return self._values
+
     def raw(self, *names: str) -> Any:
         """Return a value as it was decoded, or None if it is zero. Everything inside it counts as read."""
         self._read.update(names)

@@ -39,6 +39,7 @@ AUTH_METHODS: Final[dict[str, str]] = {
 }
 
 STEPS: Final = (
+    "core.plugins:convert_catalog",
     "core.mounts:convert_mount_tables",
     "core.policies:convert_policies",
     "core.policies:convert_password_policies",

@@ -36,8 +36,7 @@ _NODE_STATE: Final = (
     "sys/pki-certificate-counts/",
 )
 _UNSUPPORTED: Final = (
-    ("core/plugin-catalog/", "sys/plugins/catalog/", "external plugins are not supported"),
-    ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "external plugins are not supported"),
+    ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "plugins do not run in containers"),
     ("workflows/", "sys/workflows/manage/", "workflows are not supported"),
 )
 """The source's prefix, the API's prefix and the reason, for the tables of features that this server lacks."""

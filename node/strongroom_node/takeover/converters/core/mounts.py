@@ -3,12 +3,16 @@
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
+from strongroom_node.core.mounts.external import RESERVED_NAMES
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, build_default_mounts, normalize_mount_path
 from strongroom_node.core.mounts.trash import erase_mount_data
 from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.takeover.context import SourceMount, SourceNamespace
 from strongroom_node.takeover.converters import registry
+from strongroom_node.takeover.converters.core import plugins
 from strongroom_node.takeover.errors import (
     Obsolete,
     Omitted,
@@ -62,7 +66,7 @@ def _iter_entries(namespace: SourceNamespace, key: str) -> Iterator[tuple[Record
 
 
 def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: bool) -> None:
-    entry = _read_entry(fields, is_auth=is_auth, now=namespace.conversion.now)
+    entry = _select_plugin(namespace, _read_entry(fields, is_auth=is_auth, now=namespace.conversion.now), fields)
     mount = SourceMount(namespace, entry, fields.text("backend_aware_uuid"))
     if entry.path in namespace.mounts or not entry.uuid or "/" in entry.uuid:
         raise Omitted("two mounts have the same path, or one has no valid UUID")
@@ -85,12 +89,35 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
         _register(mount)
 
 
+def _select_plugin(namespace: SourceNamespace, entry: Mount, fields: JSONFields) -> Mount:
+    """Return the entry as an external mount if a binary serves its type, and unchanged otherwise."""
+    name = entry.legacy_type or entry.type
+    if name in RESERVED_NAMES:
+        return entry
+    version = plugins.adopt_plugin(
+        namespace,
+        entry.plugin_kind,
+        name,
+        entry.plugin_version,
+        has_builtin=entry.type in (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES),
+        was_external=bool(fields.text("running_sha256")),
+    )
+    if version is None:
+        return entry
+    backend_uuid = fields.text("backend_aware_uuid")
+    return replace(
+        entry, type=name, legacy_type="", plugin_version=version, is_external=True, backend_uuid=backend_uuid
+    )
+
+
 def _register(mount: SourceMount) -> None:
     entry = mount.entry
     mount.namespace.mounts[entry.path] = mount
     mount.namespace.mounts_by_accessor[entry.accessor] = mount
     module = (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES).get(entry.type)
-    if module is not None:
+    if entry.is_external:
+        mount.converter = plugins.CONVERTER
+    elif module is not None:
         mount.converter = registry.load_attribute(f"{module}:CONVERTER")
 
 
@@ -156,9 +183,9 @@ def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
     entry = mount.entry
     if entry.type == "agent_registry" and not mount.store.has_records(mount.prefix):
         raise Obsolete  # Vault 2.0 mounts it in every cluster
-    if fields.text("running_sha256"):
-        raise Omitted("it runs an external plugin")
-    if entry.type not in (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES):
+    if fields.text("running_sha256") and not entry.is_external:
+        raise Omitted("its external plugin is not in the catalog")
+    if not entry.is_external and entry.type not in (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES):
         raise Omitted(f"the type {entry.type} is not supported")
     fields.ignore("mount_state")  # Vault leaves it at "unmounting" for good when it moves an auth method
     if fields.boolean("tainted"):

@@ -43,7 +43,10 @@ async def test_mount_keeps_its_lockout_and_an_external_plugin_or_a_half_deleted_
     storage.namespace("deleted", tainted=True)
     async with taken_over(storage, tmp_path) as node:
         assert node.core.components.mounts.all()["auth/userpass/"].config.user_lockout == {"lockout_threshold": 2}
-    assert list_reasons(node.report) == {"deleted/": "it was being deleted", "fork/": "it runs an external plugin"}
+    assert list_reasons(node.report) == {
+        "deleted/": "it was being deleted",
+        "fork/": "its external plugin is not in the catalog",
+    }
 
 
 def test_moved_auth_method_is_carried_unless_the_move_is_unfinished(tmp_path):

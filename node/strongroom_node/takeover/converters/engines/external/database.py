@@ -7,10 +7,12 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database import connections, credentials, roles, root, static_roles
 from strongroom_node.engines.database.address import parse_address
+from strongroom_node.engines.database.external.details import apply_details
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import (
     CONFIGS,
     CONNECTIONS_MAX,
+    CREDENTIAL_TYPES,
     ROLES,
     STATIC,
     Config,
@@ -21,6 +23,7 @@ from strongroom_node.engines.database.records import (
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.core.plugins import adopt_plugin
 from strongroom_node.takeover.converters.engines.external.wal import (
     STATIC_ROTATION,
     PendingPasswords,
@@ -29,10 +32,10 @@ from strongroom_node.takeover.converters.engines.external.wal import (
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import compute_due_time, read_rotation_times, schedule_rotation
 from strongroom_node.takeover.converters.structs import is_true_or_absent, read_list_or_single
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.errors import FormatInvalid, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
-from strongroom_node.takeover.records import Outcome
+from strongroom_node.takeover.records import Outcome, Record
 
 _DETAILS: Final = (
     *("connection_url", "username", "password", "username_template", "password_authentication", "disable_escaping"),
@@ -48,8 +51,9 @@ def convert(mount: SourceMount) -> None:
     """Convert the connections, and then the roles of those that are carried."""
     root_wal = PendingPasswords(mount, "rotateRootWALKey", "ConnectionName")
     for record in mount.scan("config/"):
+        version = _select_external_version(mount, record)
         with mount.item(f"config/{record.name}", "connections") as item:
-            _convert_connection(mount, item, validate_name(record.name), item.read_json(record), root_wal)
+            _convert_connection(mount, item, validate_name(record.name), item.read_json(record), version, root_wal)
     for record in mount.scan("role/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             ROLES.put(item.tx, validate_name(record.name), None, _read_role(mount, item, item.read_json(record)))
@@ -61,9 +65,22 @@ def convert(mount: SourceMount) -> None:
     static_wal.discard_rest()
 
 
-def _convert_connection(mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: PendingPasswords) -> None:
+def _select_external_version(mount: SourceMount, record: Record) -> str | None:
+    """Return the version of the external plugin that serves a connection, or None."""
+    try:
+        fields = JSONFields.decode(record.peek())
+        name = fields.text("plugin_name")
+        version = fields.text("plugin_version")
+    except FormatInvalid:
+        return None  # the connection's item reports it
+    return adopt_plugin(mount.namespace, "database", name, version, has_builtin=name in registry.list_names())
+
+
+def _convert_connection(
+    mount: SourceMount, item: Item, name: str, fields: JSONFields, version: str | None, wal: PendingPasswords
+) -> None:
     now = mount.conversion.now
-    config = _read_connection(fields, now)
+    config = _read_connection(fields, now) if version is None else _read_external_connection(fields, version, now)
     password = fields.object("connection_details").raw("password")
     pending = wal.take(item, name, lambda data: data.raw("OldPassword") == password).text("NewPassword")
     config = replace(config, root=replace(config.root, next=pending))
@@ -71,17 +88,10 @@ def _convert_connection(mount: SourceMount, item: Item, name: str, fields: JSONF
     schedule_rotation(mount, item, root.ROTATE.name, name, compute_due_time(item, config, now), name)
 
 
-def _read_connection(fields: JSONFields, now: float) -> Config:
-    plugin_name = fields.text("plugin_name")
-    if plugin_name not in registry.list_names():
-        raise Omitted(f"the plugin {plugin_name} is not supported")
-    if (version := fields.text("plugin_version")) and "+builtin" not in version:
-        raise Omitted("it runs an external plugin")
-    details = fields.object("connection_details")
-    details.ignore("backend")  # Terraform sends it, and no plugin reads it
+def _read_engine_settings(fields: JSONFields, now: float) -> dict[str, Any]:
     times = read_rotation_times(fields, now)
-    data = {name: details.raw(name) for name in _DETAILS} | {
-        "plugin_name": plugin_name,
+    return {
+        "plugin_name": fields.text("plugin_name"),
         "allowed_roles": fields.texts("allowed_roles"),
         "root_rotation_statements": fields.texts("root_credentials_rotate_statements"),
         "password_policy": fields.text("password_policy"),
@@ -92,6 +102,27 @@ def _read_connection(fields: JSONFields, now: float) -> Config:
         "rotation_schedule": times.schedule,
         "rotation_window": times.window,
     }
+
+
+def _read_external_connection(fields: JSONFields, version: str, now: float) -> Config:
+    fields.ignore("plugin_version", "running_plugin_version")
+    config = Config(external_version=version, **_read_engine_settings(fields, now))
+    details = fields.object("connection_details").read_all()
+    if details.get("self_managed"):
+        raise Omitted("self_managed is not supported")
+    with omit_on_error("its settings are too large, or its username or password is not a string"):
+        return apply_details(config, details)
+
+
+def _read_connection(fields: JSONFields, now: float) -> Config:
+    plugin_name = fields.text("plugin_name")
+    if plugin_name not in registry.list_names():
+        raise Omitted(f"the plugin {plugin_name} is not supported")
+    if (version := fields.text("plugin_version")) and "+builtin" not in version:
+        raise Omitted("its external plugin is not in the catalog")
+    details = fields.object("connection_details")
+    details.ignore("backend")  # Terraform sends it, and no plugin reads it
+    data = {name: details.raw(name) for name in _DETAILS} | _read_engine_settings(fields, now)
     request = build_request(connections.PATHS, "config/{name}", data)
     reason = "its address, root_rotation_statements or username_template is not accepted here"
     with omit_on_error(f"{reason}: a URL must not name files, such as sslrootcert"):
@@ -112,7 +143,7 @@ def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None
 
 
 def _validate_statements(config: Config | None, *statement_lists: tuple[str, ...]) -> None:
-    if config is not None:
+    if config is not None and not config.is_external:
         with omit_on_error("its statements cannot be parsed here"):
             for statements in statement_lists:
                 parse_statements(statements, registry.load_plugin(config.plugin_name).dialect)
@@ -130,16 +161,21 @@ def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
         rollback_statements=read_list_or_single(statements, "rollback", "rollback_statements"),
         default_ttl=fields.seconds("default_ttl"),
         max_ttl=fields.seconds("max_ttl"),
-        credential_config=_read_credential_config(fields),
+        credential_type=fields.choice("credential_type", CREDENTIAL_TYPES),
+        credential_config=_read_credential_config(fields, config),
     )
     _validate_statements(config, *(getattr(role, name) for name in roles.STATEMENTS))
     return role
 
 
-def _read_credential_config(fields: JSONFields) -> dict[str, str]:
-    credential_type = fields.choice("credential_type", roles.CREDENTIAL_TYPES)
+def _read_credential_config(fields: JSONFields, config: Config | None) -> dict[str, str]:
+    credential_type = fields.choice("credential_type", CREDENTIAL_TYPES)
     if credential_type != "password":
-        raise Omitted(f"the credential type {credential_type} is not supported")
+        stored = fields.object("credential_config").read_all()
+        settings = {name: str(value) for name, value in stored.items() if value}
+        with omit_on_error(f"the credential type {credential_type} is not supported"):
+            roles.validate_credential_type(credential_type, settings, config)
+        return settings
     policy = fields.object("credential_config").text("password_policy")
     return {"password_policy": policy} if policy else {}
 
@@ -159,7 +195,8 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
         rotation_schedule=times.schedule,
         rotation_window=times.window,
         rotation_statements=fields.object("statements").texts("rotation"),
-        credential_config=_read_credential_config(fields),
+        credential_type=fields.choice("credential_type", CREDENTIAL_TYPES),
+        credential_config=_read_credential_config(fields, config),
         passwords=passwords,
         skip_import_rotation=fields.boolean("skip_import_rotation"),
     )
@@ -191,7 +228,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     }
     if role is None or role.db_name != db_name:
         _validate_statements(config, internal["revocation_statements"])
-    if config is not None:
+    if config is not None and not config.is_external:
         internal["hosts"] = _list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
     item.tx.at(mount.view).put(build_user_key(db_name, username), lease.id.encode())
     return ConvertedLease(credentials.USER.name, internal, db_name)

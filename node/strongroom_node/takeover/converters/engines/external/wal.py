@@ -70,14 +70,15 @@ class PendingPasswords:
 def read_static_passwords(item: Item, name: str, account: JSONFields, wal: PendingPasswords, now: float) -> Passwords:
     """Read the `static_account` of a database or LDAP role, with the password of an interrupted rotation."""
     username = account.text("username")
-    password = account.text("password")
+    password = account.text("password") or account.data("private_key").decode()
     rotated_at = account.time("last_vault_rotation")
     item.report_write_time(rotated_at)
 
     def is_current(data: JSONFields) -> bool:
         return data.text("username") == username and data.time("last_vault_rotation") >= rotated_at
 
-    pending = wal.take(item, name, is_current).text("new_password")
+    change = wal.take(item, name, is_current)
+    pending = change.text("new_password") or change.data("new_private_key").decode()
     return Passwords(
         given=Account(username=username, password=password),
         next="" if pending == password else pending,

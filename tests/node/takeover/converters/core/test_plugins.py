@@ -1,0 +1,72 @@
+"""The catalog and the mounts of external plugins. `tests/interop/plugins` takes over running ones from Vault."""
+
+import base64
+import hashlib
+
+import pytest
+from support.takeover.storage import SourceStorage, list_reasons, taken_over
+from support.takeover.tokens import put_lease, put_token
+
+from strongroom_node.plugin_host.backend.requests import RESPONSE_DATA_KEY
+
+pytestmark = pytest.mark.integration
+
+DIGEST = hashlib.sha256(b"binary")
+
+
+def register(storage, name, version="", **fields):
+    entry = {"name": name, "type": 3, "version": version, "command": name, "builtin": False, "tier": 1}
+    entry["sha256"] = base64.b64encode(DIGEST.digest()).decode()
+    storage.put(f"core/plugin-catalog/secret/{name}/{version}".rstrip("/"), entry | fields)
+
+
+def pin(storage, name, version):
+    storage.put(f"core/plugin-catalog/pinned/secret/{name}", {"name": name, "type": 3, "version": version})
+
+
+async def test_external_mounts_keep_their_records_and_only_their_namespaces_get_the_plugin(tmp_path):
+    (tmp_path / "vault-plugin-auth-oci").write_bytes(b"binary")
+    (tmp_path / "vault-plugin-secrets-kv").write_bytes(b"binary")
+    storage = SourceStorage()
+    register(storage, "shop", "v1.0.0", env=["A=b"])
+    register(storage, "shop", "v2.0.0", env=["A=c"])
+    pin(storage, "shop", "v2.0.0")
+    storage.namespace("other")
+    storage.namespace("team").mount("shop/", "shop", plugin_version="v1.0.0").put("a/b", b"\0raw")
+    storage.mount("shop/", "shop", plugin_version="v1.0.0", running_sha256="00")
+    storage.mount("kv/", "kv")
+    storage.mount("auth/oci/", "oci")
+    internal = {"secret_type": "key", "count": 0, "nested": {"a": [1]}}
+    lease_id = put_lease(storage, "shop/creds/a", internal, put_token(storage), data={"id": 1})
+    token = put_token(storage, "auth/oci/login", auth={"internal_data": {"role": "web"}})
+    async with taken_over(storage, tmp_path, f'plugin_directory = "{tmp_path}"', hold=True) as node:
+        components = node.core.components
+        assert list_reasons(node.report) == {}
+        changes = list_reasons(node.report, "changed")
+        assert "cannot run until" in changes["sys/plugins/catalog/secret/shop/v1.0.0"]
+        assert DIGEST.hexdigest() in changes["sys/plugins/catalog/auth/oci"]
+        assert not components.mounts.get("kv/").is_external
+        mount = components.mounts.get("shop/")
+        assert (mount.backend_uuid, components.plugins.find_binary(mount).env) == ("b", ("A=c",))
+        assert components.leases.get(lease_id).internal == internal | {RESPONSE_DATA_KEY: '{"id":1}'}
+        assert components.tokens.lookup(token).internal == {"plugin": {"role": "web"}, "alias": ""}
+        assert (await node.request("read", "team/sys/mounts/shop")).data["running_plugin_version"] == "v2.0.0"
+        assert components.plugins.external.get("secret", "shop").allowed_namespaces == ("team",)
+
+
+async def test_plugin_that_cannot_run_here_is_omitted_with_its_mounts(tmp_path):
+    storage = SourceStorage()
+    register(storage, "shop", "v1.0.0")
+    register(storage, "shop", "v2.0.0", oci_image="shop", runtime="gvisor")
+    pin(storage, "shop", "v2.0.0")
+    register(storage, "nested", command="../nested")
+    storage.mount("shop/", "shop", plugin_version="v1.0.0", running_sha256="00")
+    storage.mount("alicloud/", "alicloud")
+    async with taken_over(storage, tmp_path, f'plugin_directory = "{tmp_path}"') as node:
+        assert list_reasons(node.report) == {
+            "alicloud/": "the type alicloud is not supported",
+            "shop/": "its external plugin is not in the catalog",
+            "sys/plugins/catalog/secret/nested": "its command is not directly in plugin_directory",
+            "sys/plugins/catalog/secret/shop/v2.0.0": "plugins do not run in containers",
+            "sys/plugins/pins/secret/shop": "its version is not in the catalog",
+        }
