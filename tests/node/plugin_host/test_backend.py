@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
 from support.fakes.plugin import install_fake_plugin
@@ -10,6 +11,7 @@ from support.harness.plugins import list_plugin_processes
 from support.harness.polling import wait_until
 
 from strongroom_node.plugin_host import instance, process, rpc
+from strongroom_node.plugin_host.backend import paths
 from strongroom_node.plugin_host.backend.declaration import declare_backend
 from strongroom_node.plugin_host.backend.messages import (
     NANOSECONDS,
@@ -26,6 +28,7 @@ from strongroom_node.plugin_host.binary import HostSettings
 from strongroom_node.plugin_host.errors import PluginFailed, PluginUnavailable
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, NotFound, PermissionDenied, Unavailable
 from strongroom_node.sdk.parsing.protobuf_messages import encode_message
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import WriteFenced
 
 pytestmark = pytest.mark.integration
@@ -66,6 +69,10 @@ async def test_plugin_gets_only_authorized_requests_and_no_secret_of_the_node(no
     for operation, path, caller in [("update", "items/a", token), ("read", "admin/a", token), ("read", "login/", "")]:
         assert isinstance(await node.expect_error(operation, f"fake/{path}", caller), PermissionDenied)
     assert (await node.request("read", "fake/login", "")).data["request"]["is_unauthenticated"]
+
+    authorized_earlier = Request(Operation.READ, "fake/items/a", relative="items/a", declaration=paths.UNAUTHENTICATED)
+    with pytest.raises(Unavailable, match="replaced after this request was authorized"):
+        await node.core.components.router.find("fake/").engine.handle_request(authorized_earlier)
 
     await node.request("update", "sys/mounts/other", type="fake")
     prefix = node.core.components.mounts.get("fake/").uuid
@@ -144,9 +151,13 @@ async def test_garbage_and_a_hanging_handler_fail_only_their_request(node, monke
 
 
 async def test_request_that_crashes_the_plugin_is_not_repeated(node):
+    request = Request(Operation.READ, "fake/exit", token="root")
     with pytest.raises(PluginFailed, match="connection to it was lost"):
-        await node.request("read", "fake/exit")
+        await node.core.dispatcher.handle(request)
     assert len((await node.request("list", "fake/items/exits")).data["keys"]) == 1
+    request = Request(Operation.READ, "fake/describe", token="root")
+    await node.core.dispatcher.handle(request)
+    assert request.has_effect  # so the gateway does not forward it again
 
 
 async def test_backend_of_an_ended_term_or_a_disabled_mount_cannot_write(node, monkeypatch):
@@ -159,6 +170,8 @@ async def test_backend_of_an_ended_term_or_a_disabled_mount_cannot_write(node, m
     for target, name, value in [
         (type(node.core.store.log), "era", 99),
         (type(node.core.store.log), "is_active", False),
+        (node.core.cluster, "gateway", SimpleNamespace(active_term=2)),
+        (node.core.store.barrier.fence, "prefixes", ()),
         (components.mounts, "get_by_accessor", lambda _: None),
     ]:
         with monkeypatch.context() as patch:
