@@ -75,6 +75,10 @@ full-pki: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (n
 	@STRONGROOM_CERTIFICATES=1000 STRONGROOM_QUESTIONS=10000 $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_cluster.py
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_peer.py
 
+.PHONY: full-plugins
+full-plugins: $(READY) ## Run plugins built with the Go SDK here and on Vault, and through failures (needs Go and micromamba)
+	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/plugins
+
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
 CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/server/test_tls.py \
   tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py

@@ -19,3 +19,15 @@ def build_plugin(name: str, package: str = "") -> Path:
     binary = _ROOT / ".cache/plugins" / name
     subprocess.run(["go", "build", "-o", str(binary), package or f"./{name}"], cwd=MODULE, check=True)
     return binary
+
+
+@cache
+def build_for_openbao(name: str) -> Path:
+    """Build the directory `name` with OpenBao's SDK, whose requirements are in `openbao/`."""
+    build_directory = build_plugin(name).with_name("openbao")
+    shutil.copytree(MODULE / "openbao", build_directory, dirs_exist_ok=True)
+    source = (MODULE / name / "main.go").read_text()
+    (build_directory / "main.go").write_text(source.replace("hashicorp/vault/sdk", "openbao/openbao/sdk/v2"))
+    binary = build_directory / f"{name}-openbao"
+    subprocess.run(["go", "build", "-o", str(binary), "."], cwd=build_directory, check=True)
+    return binary

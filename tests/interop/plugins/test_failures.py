@@ -1,0 +1,215 @@
+"""A Go plugin in a namespace of three nodes with TLS, through crashes, failovers, sealing and a restore."""
+
+import http.client
+import itertools
+import json
+import os
+import signal
+import ssl
+import threading
+from contextlib import contextmanager, suppress
+
+import pytest
+from support.fakes.plugin import install_script
+from support.harness.clusters.cluster import Reply
+from support.harness.clusters.plugin_server import format_plugin_settings, install_plugin
+from support.harness.clusters.tls_cluster import TLSCluster
+from support.harness.plugins import list_plugin_processes
+from support.servers.go_plugins import build_plugin
+
+pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
+
+
+class PluginCluster(TLSCluster):
+    """Each node has its own plugin directory, which tells the nodes' plugin processes apart."""
+
+    def add(self):
+        node = super().add()
+        node.extra += format_plugin_settings(node.folder / "plugins")
+        return node
+
+    def request(self, node, method, path, **body):
+        """Send a request over TLS, in the namespace."""
+        tls = ssl.create_default_context(cafile=self.ca_file)
+        connection = http.client.HTTPSConnection("localhost", self.get_tls_port(node), timeout=90, context=tls)
+        try:
+            headers = {"X-Vault-Token": self.token, "X-Vault-Namespace": "team"}
+            connection.request(method, f"/v1/{path}", json.dumps(body) if body else None, headers)
+            response = connection.getresponse()
+            return Reply(response.status, {}, response.read())
+        finally:
+            connection.close()
+
+    def call(self, method, path, **body):
+        """Send a request through a standby until it succeeds."""
+        replies = []
+
+        def send():
+            replies.append(self.request(self.standbys()[0], method, path, **body))
+            return replies[-1].status < 300
+
+        self.eventually(send, f"{method} {path} succeeds")
+        return replies[-1]
+
+    def mount_plugin(self, name, binary):
+        for node in self:
+            fields = install_plugin(node.folder / "plugins", binary)
+        self.root(
+            self.leader(), "POST", f"sys/plugins/catalog/secret/{name}", fields | {"allowed_namespaces": ["team"]}
+        )
+        self.call("POST", f"sys/mounts/{name}", type=name)
+
+    def list_processes(self, node):
+        return list_plugin_processes(node.folder / "plugins")
+
+    def wait_for_no_process(self, *nodes):
+        self.wait(lambda: not any(map(self.list_processes, nodes)), "no plugin process is left")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    binary, cluster = build_plugin("secrets"), PluginCluster(tmp_path_factory.mktemp("cluster"))
+    try:
+        cluster.found()
+        cluster.root(cluster.leader(), "POST", "sys/namespaces/team")
+        cluster.wait(lambda: cluster.format() >= 4, "the format allows plugins")
+        cluster.mount_plugin("engine", binary)
+        yield cluster
+    finally:
+        cluster.close()
+    cluster.wait_for_no_process(*cluster)
+
+
+@contextmanager
+def checking_acknowledged_leases(cluster, prefix):
+    """Create leases, each with a storage write, before, during and after the block. Then check that none is lost."""
+    leases, is_done = {}, threading.Event()
+
+    def create_leases():
+        for number, node in enumerate(itertools.cycle(cluster)):
+            if is_done.wait(0.01):
+                return
+            with suppress(OSError, http.client.HTTPException):
+                if (reply := cluster.request(node, "GET", f"engine/creds/{prefix}/{number}")).status == 200:
+                    leases[str(number)] = reply.body["lease_id"]
+
+    def wait_for_more():
+        count = len(leases)
+        cluster.wait(lambda: len(leases) >= count + 10, "more leases are created")
+
+    thread = threading.Thread(target=create_leases)
+    thread.start()
+    try:
+        wait_for_more()
+        yield
+        wait_for_more()
+    finally:
+        is_done.set()
+        thread.join()
+    assert leases.keys() <= set(cluster.call("LIST", f"engine/items/accounts/{prefix}").data["keys"])
+    assert {f"{name}/" for name in leases} <= set(
+        cluster.call("LIST", f"sys/leases/lookup/engine/creds/{prefix}").data["keys"]
+    )
+    name, lease_id = next(iter(leases.items()))
+    cluster.call("POST", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert name not in cluster.call("LIST", f"engine/items/accounts/{prefix}").data["keys"]
+    cluster.wait_for_no_process(*cluster.standbys())
+
+
+def test_killed_plugin_loses_nothing(cluster):
+    with checking_acknowledged_leases(cluster, "plugin"):
+        pid = cluster.call("GET", "engine/process").data["pid"]
+        os.kill(pid, signal.SIGKILL)
+    assert pid not in cluster.list_processes(cluster.leader())
+
+
+def test_killed_leader_loses_nothing_and_leaves_no_process(cluster):
+    with checking_acknowledged_leases(cluster, "leader"):
+        leader = cluster.leader()
+        assert cluster.list_processes(leader)
+        cluster.kill(leader)
+        cluster.wait_for_no_process(leader)
+        cluster.start(leader)
+        cluster.unseal(leader)
+
+
+def test_sealed_leader_loses_nothing_and_leaves_no_process(cluster):
+    with checking_acknowledged_leases(cluster, "seal"):
+        leader = cluster.leader()
+        cluster.root(leader, "POST", "sys/seal")
+        cluster.wait_for_no_process(leader)
+        cluster.stop(leader)
+        cluster.start(leader)
+        cluster.unseal(leader)
+
+
+def test_restore_replaces_the_plugin_and_its_state(cluster):
+    lease_id = cluster.call("GET", "engine/creds/restored").body["lease_id"]
+    snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
+    cluster.call("POST", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    pid = cluster.call("GET", "engine/process").data["pid"]
+    cluster.root(cluster.leader(), "POST", "sys/storage/raft/snapshot", snapshot, seconds=120)
+    assert cluster.call("GET", "engine/items/accounts/restored").data == {"value": "created"}
+    assert cluster.call("POST", "sys/leases/renew", lease_id=lease_id).body["lease_duration"] == 600
+    cluster.wait(lambda: not any(pid in cluster.list_processes(node) for node in cluster), "the old plugin has ended")
+
+
+def test_plugin_of_a_deposed_leader_cannot_write(cluster, tmp_path):
+    acknowledged = tmp_path / "acknowledged"
+    cluster.call("POST", "engine/background", value=str(acknowledged))
+    cluster.wait(acknowledged.read_text, "the plugin writes")
+    deposed = cluster.leader()
+    cluster.pause(deposed)
+    try:
+        others = [node for node in cluster if node is not deposed]
+        cluster.wait(lambda: 200 in map(cluster.health, others), "another node is active")
+        leader = next(node for node in others if cluster.health(node) == 200)
+        cluster.eventually(lambda: cluster.request(leader, "GET", "engine/items/counter").status == 200, "it serves")
+        counter = cluster.request(leader, "GET", "engine/items/counter").data
+    finally:
+        cluster.resume(deposed)
+    cluster.wait_for_no_process(deposed)
+    assert cluster.call("GET", "engine/items/counter").data == counter
+    assert int(acknowledged.read_text().split()[-1]) <= int(counter["value"])
+
+
+@pytest.mark.parametrize(
+    ("name", "script", "error"),
+    [
+        ("hanging", "exec sleep 600", "it did not start within 30 s"),
+        ("flooding", "exec yes flood >&2", "it did not start within 30 s"),
+        ("garbage", "exec cat /dev/urandom", "is not the handshake of a Vault plugin"),
+        ("modified", "", "checksums did not match"),
+    ],
+)
+def test_broken_plugin_fails_only_its_own_mount(cluster, tmp_path, name, script, error):
+    trigger = tmp_path / "broken"
+    install_script(
+        tmp_path, f"#!/bin/sh\nif [ -e {trigger} ]; then {script or ':'}; fi\nexec {build_plugin('secrets')}\n", name
+    )
+    cluster.mount_plugin(name, tmp_path / name)
+    cluster.call("POST", f"{name}/items/a", value="kept")
+    leader = cluster.leader()
+    file = leader.folder / "plugins" / name
+    original = file.read_text()
+    trigger.touch()
+    file.write_text(original + ("" if script else "\n"))
+    log_size = len(leader.log)
+    assert cluster.request(leader, "GET", f"{name}/result/panic").status == 500
+
+    replies = []
+    thread = threading.Thread(target=lambda: replies.append(cluster.request(leader, "GET", f"{name}/items/a")))
+    thread.start()
+    cluster.call("POST", "engine/items/unaffected", value=name)
+    leader.put("unaffected", value=name)
+    thread.join()
+    assert replies[0].status == 503
+    assert f'plugin "{name}" is unavailable' in replies[0].errors
+    assert error in replies[0].errors
+    assert "panic: asked to" in leader.log[log_size:]
+    assert len(leader.log) - log_size < 1 << 20
+
+    trigger.unlink()
+    file.write_text(original)
+    assert cluster.call("GET", f"{name}/items/a").data == {"value": "kept"}
+    cluster.call("DELETE", f"sys/mounts/{name}")
