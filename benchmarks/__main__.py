@@ -16,6 +16,7 @@ PROGRAMS = {
     "import": "benchmarks.macro.vault_import",
     "instructions": "benchmarks.macro.instructions",
     "micro": "benchmarks.micro.run",
+    "plugins": "benchmarks.macro.plugins",
     "profile": "benchmarks.macro.profile",
     "replication": "benchmarks.macro.replication",
     "replication-cost": "benchmarks.macro.replication_cost",
