@@ -66,7 +66,7 @@ lock: $(READY) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	.cache/uv/bin/uv lock --quiet $(ARGS)
 	.cache/uv/bin/uv export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
 	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
-	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp $(EXPORT) --output-file requirements/image.lock
+	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
 	.cache/uv/bin/uv export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
