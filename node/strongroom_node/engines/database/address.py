@@ -1,8 +1,10 @@
 """A connection's address, which a plugin takes either from `connection_url` or from `host` and `port`."""
 
+from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node.engines.database.plugins import registry
+from strongroom_node.engines.database.plugins.mongodb_url import parse_write_concern
 from strongroom_node.engines.database.plugins.port import ConnectionURL, DatabaseAddress
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.errors import BadRequest
@@ -37,7 +39,7 @@ def parse_address(config: Config) -> ConnectionURL:
     if parse_url is not None:
         if not config.connection_url:
             raise BadRequest("error creating database object: connection_url cannot be empty")
-        return parse_url(config.connection_url)
+        return _apply_write_concern(parse_url(config.connection_url), config)
     if config.connection_url:
         raise BadRequest(f"{config.plugin_name} takes host and port instead of connection_url")
     if not config.host or "/" in config.host:
@@ -49,3 +51,11 @@ def parse_address(config: Config) -> ConnectionURL:
     mode = "require" if config.insecure_tls or config.tls_skip_verify else "verify-full"
     address = DatabaseAddress(((config.host, config.port),), tls=mode if config.tls else "disable")
     return ConnectionURL(template="", address=address, username="", password="")
+
+
+def _apply_write_concern(url: ConnectionURL, config: Config) -> ConnectionURL:
+    """Append MongoDB's `write_concern` to the URL's settings, which it overrides."""
+    if config.plugin_name != registry.MONGODB or not config.write_concern:
+        return url
+    settings = (*url.address.settings, *parse_write_concern(config.write_concern))
+    return replace(url, address=replace(url.address, settings=settings))

@@ -55,10 +55,14 @@ FIELDS: Final[Mapping[str, Field]] = {
     "tls_ca": Text("CA certificates that verify the database server, in PEM."),
     "tls_certificate": Text("Client certificate, in PEM."),
     "private_key": Text("Private key of the client certificate, in PEM.", secret=True),
-    "tls_certificate_key": Text("Client certificate and private key in one PEM bundle, for MySQL.", secret=True),
+    "tls_certificate_key": Text("Client certificate and private key in one PEM, for MySQL or MongoDB.", secret=True),
     "tls_server_name": Text("Name to verify in a MySQL server's certificate. Default: its host."),
     "tls_skip_verify": Bool("Whether to skip verification of a MySQL server's certificate, even with tls_ca."),
     **HOST_FIELDS,
+    "write_concern": Text("Write concern of a MongoDB connection, as JSON. Default: a majority."),
+    **dict.fromkeys(
+        ("socket_timeout", "connect_timeout", "server_selection_timeout"), Ignored("the engine's own timeouts apply")
+    ),
     "password_authentication": Text(
         "`password` to send passwords in plaintext, even if the database stores SCRAM verifiers."
     ),
@@ -83,6 +87,9 @@ FIELDS: Final[Mapping[str, Field]] = {
     "max_idle_connections": Int("Taken, without effect."),
     "disable_escaping": Bool("Whether `password` is already percent-encoded for a PostgreSQL URL."),
 }
+
+MONGODB_FORMAT: Final = 4
+"""An older node lacks the MongoDB plugin, and could not revoke its users."""
 
 REPLACED: Final = "rotate-root has replaced the last provided password; provide a different one"
 
@@ -172,7 +179,8 @@ def _choose_credentials(
 ) -> tuple[str, str | None]:
     """Return the username, and the password if provided. Values in the URL override the fields, as in Vault."""
     username, password = request.get("username", config.root.given.username), request.get("password")
-    is_encoded = may_decode and url.password == PASSWORD and url.is_percent_encoded and config.disable_escaping
+    is_unescaped = url.is_never_escaped or (url.is_percent_encoded and config.disable_escaping)
+    is_encoded = may_decode and url.password == PASSWORD and is_unescaped
     # Earlier releases stored it literally. Decoding it now would overwrite the working password, or a rotated one.
     if password and is_encoded and password != config.root.given.password and not config.was_replaced(password):
         password = unquote(password)  # Vault puts it into the URL as it is, and its driver decodes it
@@ -202,6 +210,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if (version := select_external_version(engine, before, request)) is not None:
         return await _write_external(engine, request, before, version)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
+    if plugin_name == registry.MONGODB and not engine.view.is_format_readable(MONGODB_FORMAT):
+        raise BadRequest(f"{plugin_name} needs storage format {MONGODB_FORMAT}: upgrade all nodes first")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_decode = update_connection(before, request), True
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
@@ -279,6 +289,8 @@ def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -
         warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
     if not config.host and (unused := sorted(HOST_FIELDS.keys() & request.fields.keys())):
         warnings.append(f"{config.plugin_name} ignores {', '.join(unused)}: put these settings into connection_url")
+    foreign = ("tls_server_name", "tls_skip_verify") if config.plugin_name == registry.MONGODB else ("write_concern",)
+    warnings += [f"{config.plugin_name} ignores {name}" for name in foreign if request.get(name)]
     if config.host and config.ca_cert and not config.tls:
         warnings.append("ca_cert has no effect without tls=true, and the connection is not encrypted")
     if request.get("reassign_to"):

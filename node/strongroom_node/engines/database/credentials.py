@@ -10,7 +10,12 @@ from typing import Any, Final
 from strongroom_node.engines.database import external_users
 from strongroom_node.engines.database.database import REVOCATION_TIMEOUT_SECONDS, Database
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.plugins.port import StatementRejected, UserChange, UserRemoval
+from strongroom_node.engines.database.plugins.port import (
+    PluginWithUserDatabases,
+    StatementRejected,
+    UserChange,
+    UserRemoval,
+)
 from strongroom_node.engines.database.records import CONFIGS, ROLES, Role, build_user_key, delete_user_entries
 from strongroom_node.engines.database.roles import require_allowed, require_credential_type
 from strongroom_node.engines.database.statements import Statement, parse_statements
@@ -72,7 +77,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, name: str
     template = database.config.username_template
     username, is_random = generate_username(template, database.plugin, display_name, name, engine.system.now())
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
-    internal = {**_build_revocation_data(name, role, username), "hosts": database.hosts}
+    internal = {**_build_revocation_data(name, role, username), **_locate_new_user(role, database)}
     secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
     count, seconds = (
         len(_parse_creation_statements(role, database)),
@@ -150,6 +155,14 @@ def _parse_creation_statements(role: Role, database: Database) -> tuple[Statemen
     return parse_statements(role.creation_statements, plugin.dialect) or parse_statements(
         [plugin.creation_statement], plugin.dialect
     )
+
+
+def _locate_new_user(role: Role, database: Database) -> dict[str, Any]:
+    """Return the lease data that says where a role's user is created."""
+    if not isinstance(database.plugin, PluginWithUserDatabases):
+        return {"hosts": database.hosts}
+    statements = _parse_creation_statements(role, database)
+    return {"hosts": database.hosts, "database": database.plugin.select_user_database(statements)}
 
 
 def _build_revocation_data(name: str, role: Role, username: str) -> dict[str, Any]:
@@ -282,7 +295,8 @@ async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[
     statements = parse_statements(_get_revocation_statements(engine, user), database.plugin.dialect)
     change = await engine.render_statements(database, statements, {"name": user["username"]})
     config = database.config
-    return UserRemoval(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
+    reassign_to = user["reassign_to"] or config.reassign_to
+    return UserRemoval(change, user.get("mark", ""), reassign_to, config.end_sessions, user.get("database", ""))
 
 
 USER: Final = SecretType(

@@ -65,6 +65,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     details: dict[str, Any] | None = None
     """The settings of an external plugin, without the root password; None for a built-in plugin."""
     external_version: str = ""
+    write_concern: str = ""
 
     @property
     def is_external(self) -> bool:

@@ -59,7 +59,12 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
     database = engine.get_database(connection, include_deleted=True)
     if name in await _find_unleased_users(engine, connection, database):
         config = database.config
-        removal = UserRemoval(UserChange(name), reassign_to=config.reassign_to, ends_sessions=config.end_sessions)
+        removal = UserRemoval(
+            UserChange(name),
+            reassign_to=config.reassign_to,
+            ends_sessions=config.end_sessions,
+            mark_prefix=engine.mark_prefix,
+        )
         async with database.open_change() as execute:
             await execute("remove", lambda session: session.delete_users([removal]))
     elif not _is_orphaned(engine, connection, name):

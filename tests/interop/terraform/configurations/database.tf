@@ -173,3 +173,18 @@ resource "vault_database_secret_backend_connection" "redis" {
     ca_cert      = var.pem.ca
   }
 }
+
+resource "vault_database_secret_backend_connection" "mongodb" {
+  backend           = vault_mount.database.path
+  name              = "mongodb"
+  verify_connection = false
+
+  mongodb {
+    connection_url    = "mongodb://{{username}}:{{password}}@127.0.0.1:1/admin?tls=true"
+    username          = "strongroom"
+    password          = "initial"
+    username_template = "v-{{random 20}}"
+    tls_ca            = var.pem.ca
+    write_concern     = jsonencode({ wmode = "majority", wtimeout = var.changed ? 5000 : 1000 })
+  }
+}

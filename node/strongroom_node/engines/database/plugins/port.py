@@ -61,6 +61,8 @@ class ConnectionURL:
     unsupported: str = ""
     """Why a requirement of the URL cannot be met. Earlier releases stored such URLs, and those stay usable."""
     is_percent_encoded: bool = False
+    is_never_escaped: bool = False
+    """Whether Vault always puts `password` into this URL as it is, so that its percent escapes are decoded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,10 @@ class UserRemoval:
     reassign_to: str = ""
     """The new owner of the user's objects; if empty, they stay with the locked user."""
     ends_sessions: bool = False
+    database: str = ""
+    """The database that the user was created in, for a `PluginWithUserDatabases`; empty if it was not recorded."""
+    mark_prefix: str = ""
+    """The start of the mark by which a user without a lease was listed."""
 
 
 class DatabaseSession(Protocol):
@@ -205,3 +211,11 @@ class DatabasePlugin(Protocol):
 
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> DatabaseSession:
         """Log in. Raises SystemRejected if the database rejects the login."""
+
+
+@runtime_checkable
+class PluginWithUserDatabases(Protocol):
+    """A plugin whose users each belong to one database of the server, which their leases must record."""
+
+    def select_user_database(self, statements: Sequence[Statement]) -> str:
+        """Return the database in which creation statements create a user. Raises BadRequest."""

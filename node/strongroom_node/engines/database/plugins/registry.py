@@ -9,7 +9,10 @@ from strongroom_node.engines.database.plugins.port import DatabasePlugin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal import entry_points
 
+MONGODB: Final = "mongodb-database-plugin"
+
 _PLUGINS: Final = {
+    MONGODB: ("mongodb", "PLUGIN"),
     "postgresql-database-plugin": ("postgresql", "PLUGIN"),
     "mysql-database-plugin": ("mysql", "PLUGIN"),
     "mysql-aurora-database-plugin": ("mysql", "LEGACY_PLUGIN"),

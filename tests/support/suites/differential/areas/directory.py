@@ -26,6 +26,7 @@ _POSTGRESQL = {
     "allowed_roles": "*",
     "verify_connection": False,
 }
+_MONGODB_URL = "mongodb://{{username}}:{{password}}@127.0.0.1:1/admin"
 _MYSQL = {
     "plugin_name": "mysql-database-plugin",
     "connection_url": "root:p@tcp(127.0.0.1:1)/",
@@ -44,6 +45,12 @@ CASES = (
     Case("auth/ldap/users/$name", {"policies": "a"}, {"groups": "Beta, alpha,Beta"}),
     Case("database/config/$name", _POSTGRESQL, _DETAILS),
     Case("database/config/$name", _MYSQL, only=("allowed_roles",)),
+    Case(
+        "database/config/$name",
+        {**_MYSQL, "plugin_name": "mongodb-database-plugin", "connection_url": _MONGODB_URL},
+        {"write_concern": '{ "WMode": "majority" }', "tls_ca": CA_PEM},
+        only=("allowed_roles", "tls_ca", "write_concern"),
+    ),
     Case(
         "database/roles/$name",
         {"db_name": "$name", "creation_statements": 'CREATE ROLE "{{name}}"'},
@@ -104,6 +111,7 @@ EXPECTED = {
     "database/config/* max_*|-|username_template * connection_details.max_*|connection_details.username_template": (
         "Vault echoes the request's JSON. We return the parsed value or its default, and omit an empty one."
     ),
+    "database/config/* tls_ca|write_concern *empty connection_details.*": "A read omits an empty setting.",
     "database/config/* username_template *null status": LENIENT,
     "database/roles/* credential_config empty *": "An empty map removes the password policy. On Vault, it stays.",
     "database/roles/* credential_type untidy status": "No plugin of ours issues keys or certificates.",

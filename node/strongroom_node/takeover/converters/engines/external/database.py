@@ -42,6 +42,7 @@ _DETAILS: Final = (
     *("max_open_connections", "max_idle_connections", "max_connection_lifetime"),
     *("tls_ca", "tls_certificate", "private_key", "tls_certificate_key", "tls_server_name", "tls_skip_verify"),
     *("host", "port", "tls", "insecure_tls", "ca_cert"),
+    *("write_concern", "socket_timeout", "connect_timeout", "server_selection_timeout"),
     *("self_managed", "auth_type", "service_account_json", "use_private_ip", "use_psc"),
 )
 """The fields that Vault's plugins read from `connection_details`, where they are stored as the client sent them."""

@@ -1,0 +1,268 @@
+"""A MongoDB session on PyMongo's asynchronous client.
+
+The connection's user needs only the role `userAdmin` on the databases of its users and their roles.
+Source: https://www.mongodb.com/docs/manual/reference/command/nav-user-management/.
+"""
+
+import asyncio
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, suppress
+from typing import Any, Final
+
+from pymongo import AsyncMongoClient
+from pymongo.errors import ConfigurationError, InvalidName, OperationFailure, PyMongoError
+
+from strongroom_node.engines.database.plugins.mongodb_statements import parse_user_statement
+from strongroom_node.engines.database.plugins.mongodb_url import DEFAULT_DATABASE, SRV_PORT, X509, build_write_concern
+from strongroom_node.engines.database.plugins.port import (
+    DatabaseAddress,
+    PasswordRejected,
+    ServerInfo,
+    StatementRejected,
+    TLSFiles,
+    UserChange,
+    UserRemoval,
+)
+from strongroom_node.engines.database.plugins.tls import build_client_context
+from strongroom_node.engines.database.redaction import CHARACTERS_MAX, redact_message
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_storage.memory_file import expose_as_file
+
+CONNECT_TIMEOUT_SECONDS: Final = 4
+"""Shorter than the engine's login timeout, so that an error has the driver's reason."""
+SOCKET_TIMEOUT_SECONDS: Final = 60
+"""Longer than any deadline of the engine. It bounds the closing of a session."""
+MARK_FIELD: Final = "strongroom_lease"
+"""The key in a user's `customData`."""
+
+_USER_NOT_FOUND: Final = 11
+_UNAUTHORIZED: Final = 13
+_AUTHENTICATION_FAILED: Final = 18
+_REJECTION_CODES: Final = frozenset({2, 9, _USER_NOT_FOUND, _UNAUTHORIZED, 14, 31, 59, 73, 8000, 11000, 50692, 51003})
+"""Errors for invalid, forbidden or duplicate input. After any other, such as an interruption, a write may apply."""
+_WRITE_CONCERN_OPTIONS: Final = frozenset({"w", "wtimeoutms", "journal"})
+_EXTERNAL: Final = "$external"
+
+_closing: Final[set[asyncio.Task[None]]] = set()
+"""Owns the tasks that close aborted sessions, because the driver has no synchronous way to close."""
+
+
+class CommandRejected(StatementRejected):
+    """MongoDB rejected a command, which had no effect."""
+
+    def __init__(self, message: str, code: int | None) -> None:
+        super().__init__(message)
+        self.mongodb_code = code
+
+
+class MongoDBSession:
+    """A MongoDB session. See `port.DatabaseSession`."""
+
+    server = ServerInfo(may_outlast=True)  # MongoDB cannot time out a command that arrives late
+
+    def __init__(self, client: AsyncMongoClient[Any], address: DatabaseAddress, username: str, source: str) -> None:
+        """Wrap a client that logs in as `username` of the database `source`."""
+        self._client = client
+        self._username = username
+        self._source = source
+        self._database = address.database or DEFAULT_DATABASE
+        self._write_concern = build_write_concern(dict(address.settings))
+
+    async def _execute(self, database: str, command: dict[str, Any], change: UserChange | None = None) -> Any:
+        """Run a command on the primary, and return its reply."""
+        try:
+            reply = await self._client[database].command(command)
+        except InvalidName:
+            raise StatementRejected("the name of the database is invalid") from None
+        except OperationFailure as error:
+            _require_write_concern(error.details or {})
+            raise _translate_failure(error, next(iter(command)), database, change or UserChange("")) from None
+        except ConfigurationError as error:
+            raise SystemRejected(str(error)[:CHARACTERS_MAX]) from None
+        except PyMongoError as error:
+            raise SystemUnreachable(re.split(r", Timeout: | \(configured ", str(error))[0][:CHARACTERS_MAX]) from None
+        _require_write_concern(reply)
+        return reply
+
+    async def is_authenticated(self) -> bool:
+        """Log in if necessary, and return whether the session's user still exists. Raises PasswordRejected."""
+        reply = await self._execute(DEFAULT_DATABASE, {"connectionStatus": 1})
+        return not self._username or bool(reply.get("authInfo", {}).get("authenticatedUsers"))
+
+    async def begin(self) -> bool:
+        """Check the login. The driver reconnects by itself, with a password that a rotation may have replaced."""
+        try:
+            return await self.is_authenticated()
+        except PasswordRejected:
+            return False
+
+    async def run(self, change: UserChange) -> str:
+        """Set the password of an existing user. A renewal changes nothing, because users do not expire."""
+        if not change.password:
+            return ""
+        database = self._source if change.username == self._username else self._database
+        command = {"updateUser": change.username, "pwd": change.password, "writeConcern": self._write_concern}
+        await self._execute(database, command, change)
+        return "" if change.statements in {(), ("{}",)} else "mongodb-database-plugin ignores rotation statements"
+
+    async def prepare_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002
+        """Validate the statement."""
+        if not parse_user_statement(change.statements).roles:
+            raise StatementRejected("roles array is required in creation statement")
+
+    async def create_user(self, change: UserChange, mark: str) -> None:
+        """Create the user and its mark in one command, which fails for an existing name."""
+        statement = parse_user_statement(change.statements)
+        command = {
+            "createUser": change.username,
+            "pwd": change.password,
+            "roles": statement.list_roles(),
+            "customData": {MARK_FIELD: mark},
+            "writeConcern": self._write_concern,
+        }
+        await self._execute(statement.database, command, change)
+
+    async def has_user(self, username: str) -> bool:
+        """Return whether a user exists in a visible database."""
+        return bool(await self._find_users({"user": username}))
+
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
+        """Drop users, which also ends the privileges of their open connections."""
+        for removal in removals:
+            username = removal.change.username
+            for database in await self._locate_user(removal):
+                try:
+                    await self._execute(database, {"dropUser": username, "writeConcern": self._write_concern})
+                except CommandRejected as error:
+                    if error.mongodb_code != _USER_NOT_FOUND:
+                        raise
+
+    async def _locate_user(self, removal: UserRemoval) -> list[str]:
+        """Return the databases from which to drop a user. A user of the same name elsewhere is another user."""
+        username = removal.change.username
+        if removal.mark_prefix:
+            users = await self._find_users({"user": username})
+            return [user["db"] for user in users if _read_mark(user).startswith(removal.mark_prefix)]
+        database = removal.database or parse_user_statement(removal.change.statements).database
+        if removal.mark:
+            users = (await self._execute(database, {"usersInfo": username}))["users"]
+            return [database for user in users if _read_mark(user) == removal.mark]
+        return [database]
+
+    async def _find_users(self, condition: dict[str, Any]) -> list[Any]:
+        """Return the matching users of all databases or, without that privilege, of the URL's database."""
+        try:
+            reply = await self._execute(DEFAULT_DATABASE, {"usersInfo": {"forAllDBs": True}, "filter": condition})
+        except CommandRejected:
+            reply = await self._execute(self._database, {"usersInfo": 1, "filter": condition})
+        return list(reply["users"])
+
+    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+        """Return the users whose marks start with `begin`, with their marks."""
+        users = await self._find_users({f"customData.{MARK_FIELD}": {"$regex": f"^{re.escape(begin)}"}})
+        return dict(sorted((user["user"], _read_mark(user)) for user in users)[:limit])
+
+    async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:  # noqa: ARG002
+        """Return no memberships: a user cannot be a member of another user."""
+        return set()
+
+    async def close(self) -> None:
+        """Close the session."""
+        with suppress(PyMongoError):
+            await self._client.close()
+
+    def abort(self) -> None:
+        """Start to close the session."""
+        task = asyncio.create_task(self.close())
+        _closing.add(task)
+        task.add_done_callback(_closing.discard)
+
+
+def _read_mark(user: Mapping[str, Any]) -> str:
+    return str(user.get("customData", {}).get(MARK_FIELD, ""))
+
+
+def _require_write_concern(reply: Mapping[str, Any]) -> None:
+    """Raise SystemUnreachable if a write is not replicated as required, so that a failover could undo it."""
+    if failure := reply.get("writeConcernError"):
+        raise SystemUnreachable(f"the write concern was not met: {str(failure.get('errmsg'))[:CHARACTERS_MAX]}")
+
+
+def _translate_failure(error: OperationFailure, command: str, database: str, change: UserChange) -> Exception:
+    if error.code == _AUTHENTICATION_FAILED:
+        return PasswordRejected("authentication failed")
+    if error.code == _UNAUTHORIZED:  # MongoDB's message quotes the entire command
+        advice = "it needs userAdmin there, and on the databases of the roles that it grants"
+        return CommandRejected(f"the connection's user may not run {command} on {database}: {advice}", error.code)
+    text = str((error.details or {}).get("errmsg", f"error {error.code}"))
+    message = redact_message(text, change.written, (change.username, f"{change.username}@{database}"), change.secrets)
+    return CommandRejected(message, error.code) if error.code in _REJECTION_CODES else SystemUnreachable(message)
+
+
+async def open_session(address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MongoDBSession:
+    """Connect and log in. Static users are in the URL's database, so that is tried after `authSource`."""
+    options: dict[str, Any] = {name: value for name, value in address.settings if name not in _WRITE_CONCERN_OPTIONS}
+    source = options.pop("authsource", "")
+    mechanism = options.pop("authmechanism", "")
+    database = address.database or DEFAULT_DATABASE
+    if tls.certificate and (not password or "=" in username):  # the username is then the certificate's subject
+        options |= {"authmechanism": X509, "username": username or None}
+        return await _log_in(address, options, _EXTERNAL, tls)
+    if username:
+        options |= {"username": username, "password": password}
+    if mechanism not in {"", X509}:
+        options["authmechanism"] = mechanism
+    if not source and mechanism == "PLAIN" and not address.database:
+        source = _EXTERNAL
+    if source not in {"", database} and not (source == _EXTERNAL and mechanism != "PLAIN"):
+        with suppress(PasswordRejected):
+            return await _log_in(address, options, source, tls)
+    return await _log_in(address, options, database, tls)
+
+
+async def _log_in(address: DatabaseAddress, options: dict[str, Any], source: str, tls: TLSFiles) -> MongoDBSession:
+    with ExitStack() as files:  # the driver reads them again after it has resolved SRV records
+        try:
+            client: AsyncMongoClient[Any] = AsyncMongoClient(
+                _format_seeds(address),
+                authsource=source,
+                maxPoolSize=1,
+                serverMonitoringMode="poll",
+                connectTimeoutMS=CONNECT_TIMEOUT_SECONDS * 1000,
+                serverSelectionTimeoutMS=CONNECT_TIMEOUT_SECONDS * 1000,
+                socketTimeoutMS=SOCKET_TIMEOUT_SECONDS * 1000,
+                **options,
+                **_build_tls_options(address.tls, tls, files),
+            )
+        except (PyMongoError, ValueError, BadRequest) as error:
+            raise SystemRejected(f"the connection's settings are invalid: {str(error)[:CHARACTERS_MAX]}") from None
+        session = MongoDBSession(client, address, options.get("username") or "", source)
+        try:
+            await session.is_authenticated()
+        except BaseException:
+            session.abort()
+            raise
+    return session
+
+
+def _format_seeds(address: DatabaseAddress) -> list[str]:
+    return [
+        f"mongodb+srv://{host}/" if port == SRV_PORT else f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        for host, port in address.hosts
+    ]
+
+
+def _build_tls_options(mode: str, tls: TLSFiles, files: ExitStack) -> dict[str, Any]:
+    """Return the driver's TLS options, which take only files. As in Vault, a certificate turns TLS on."""
+    if not (tls.authority or tls.certificate):
+        return {"tls": False} if mode == "disable" else {"tls": True, "tlsInsecure": mode == "require"}
+    build_client_context("require", tls)  # rejects an encrypted key, for which OpenSSL would prompt
+    options: dict[str, Any] = {"tls": True, "tlsInsecure": mode == "require"}
+    if tls.authority:
+        options["tlsCAFile"] = files.enter_context(expose_as_file(tls.authority.encode()))
+    if tls.certificate:
+        options["tlsCertificateKeyFile"] = files.enter_context(
+            expose_as_file(f"{tls.certificate}\n{tls.key}\n".encode())
+        )
+    return options

@@ -1,0 +1,138 @@
+"""Parse the connection string and the `write_concern` of a MongoDB connection, without the driver.
+
+Only known options reach the driver. Others could read the node's files, or log in with the node's cloud identity.
+Source: https://www.mongodb.com/docs/manual/reference/connection-string-options/.
+"""
+
+import re
+from contextlib import suppress
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote
+
+import msgspec
+
+from strongroom_node.engines.database.plugins.connection_url import CHARACTERS_MAX, PASSWORD
+from strongroom_node.engines.database.plugins.port import ConnectionURL, DatabaseAddress
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
+
+DEFAULT_DATABASE: Final = "admin"
+DEFAULT_PORT: Final = 27017
+SRV_PORT: Final = 0
+"""The port of a `mongodb+srv` host, whose DNS records name the servers."""
+HOSTS_MAX: Final = 50
+"""The largest replica set."""
+X509: Final = "MONGODB-X509"
+
+_FORM: Final = "connection_url must have the form mongodb://{{username}}:{{password}}@host:27017/database?options"
+_URL: Final = re.compile(
+    r"\s*mongodb(?P<srv>\+srv)?://(?:(?P<user>[^:/@]*)(?::(?P<password>[^/]*))?@)?(?P<hosts>[^/?@]+)"
+    r"(?:/(?P<database>[^/?@\s]*))?(?:\?(?P<query>\S*))?\s*"
+)
+_HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9_.-]+))(?::(?P<port>[0-9]{1,5}))?")
+
+_FLAG: Final = "true|false"
+_NUMBER: Final = "[0-9]{1,9}"
+_OPTIONS: Final = {
+    **dict.fromkeys(("appname", "authsource", "replicaset", "srvservicename", "w"), r"[^\x00-\x1f]{1,128}"),
+    **dict.fromkeys(("directconnection", "journal", "loadbalanced"), _FLAG),
+    **dict.fromkeys(("tls", "ssl", "tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates"), _FLAG),
+    **dict.fromkeys(("srvmaxhosts", "wtimeoutms"), _NUMBER),
+    "authmechanism": f"SCRAM-SHA-1|SCRAM-SHA-256|PLAIN|{X509}",
+}
+"""The supported options in lower case, with the patterns of their values."""
+_TUNING_OPTIONS: Final = frozenset(
+    {
+        *("compressors", "zlibcompressionlevel", "zstdcompressionlevel", "retryreads", "retrywrites"),
+        *("maxconnecting", "maxidletimems", "maxpoolsize", "minpoolsize", "waitqueuetimeoutms"),
+        *("connecttimeoutms", "serverselectiontimeoutms", "sockettimeoutms", "timeoutms", "heartbeatfrequencyms"),
+        *("localthresholdms", "maxstalenessseconds", "readconcernlevel", "readpreference", "readpreferencetags"),
+    }
+)
+"""Options for an application's traffic. They have no effect on one session that manages users on the primary."""
+
+
+class _WriteConcern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    w: int = 0
+    wmode: str = ""
+    wtimeout: int = 0
+    fsync: bool = False
+    j: bool = False
+
+
+def parse_mongodb_url(url: str) -> ConnectionURL:
+    """Parse a `mongodb` or `mongodb+srv` URL. Raises BadRequest."""
+    match = _URL.fullmatch(url) if len(url) <= CHARACTERS_MAX else None
+    if match is None:
+        raise BadRequest(_FORM)
+    hosts = tuple(_parse_host(text) for text in match["hosts"].split(","))
+    if len(hosts) > HOSTS_MAX:
+        raise BadRequest(f"connection_url has more than {HOSTS_MAX} hosts")
+    if match["srv"]:
+        if hosts != ((match["hosts"].lower(), DEFAULT_PORT),):
+            raise BadRequest("a mongodb+srv URL must have one hostname and no port")
+        hosts = ((hosts[0][0], SRV_PORT),)
+    options = _parse_options(match["query"] or "")
+    tls = _pop_tls_mode(options, is_default=bool(match["srv"]))
+    password = match["password"] or ""
+    template = url[: match.start("password")] + PASSWORD + url[match.end("password") :] if password else url
+    address = DatabaseAddress(hosts, unquote(match["database"] or ""), tls, tuple(options.items()))
+    return ConnectionURL(template, address, unquote(match["user"] or ""), unquote(password), is_never_escaped=True)
+
+
+def _parse_host(text: str) -> tuple[str, int]:
+    match = _HOST.fullmatch(text.lower())
+    if unquote(text).lower().partition(":")[0].endswith(".sock"):  # the driver takes such a name for a path
+        raise BadRequest("connection_url must name TCP hosts, not a Unix socket")
+    if match is None or not 0 < int(match["port"] or DEFAULT_PORT) < 1 << 16:
+        raise BadRequest(_FORM)
+    return match["ipv6"] or match["name"], int(match["port"] or DEFAULT_PORT)
+
+
+def _parse_options(query: str) -> dict[str, str]:
+    options = {name.lower(): value for name, value in parse_qsl(query) if name.lower() not in _TUNING_OPTIONS}
+    for name, value in options.items():
+        if name not in _OPTIONS:
+            advice = ": provide certificates as tls_ca and tls_certificate_key" if "file" in name else ""
+            raise BadRequest(f"the option {name[:40]} in connection_url is not supported{advice}")
+        if not re.fullmatch(_OPTIONS[name], value):
+            raise BadRequest(f"the option {name} in connection_url must match {_OPTIONS[name]}")
+    return options
+
+
+def _pop_tls_mode(options: dict[str, str], *, is_default: bool) -> str:
+    """Remove the TLS options, and return the mode that they select."""
+    switches = [options.pop(name) for name in ("tls", "ssl") if name in options]
+    insecure = [options.pop(name, "") for name in ("tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates")]
+    if "true" in insecure:
+        return "require"
+    return "verify-full" if "true" in switches or (is_default and not switches) else "disable"
+
+
+def parse_write_concern(text: str) -> tuple[tuple[str, str], ...]:
+    """Convert `write_concern`, which is JSON or JSON in base64, to URL options. Raises BadRequest."""
+    with suppress(Base64Invalid, UnicodeDecodeError):
+        text = decode_base64(text).decode()
+    try:
+        fields = msgspec.json.decode(text, type=dict[str, bool | int | str])
+        concern = msgspec.convert({name.lower(): value for name, value in fields.items()}, _WriteConcern)
+    except (msgspec.DecodeError, UnicodeError) as error:
+        raise BadRequest(f"error unmarshalling write_concern: {str(error)[:200]}") from None
+    if not (0 <= concern.w <= HOSTS_MAX and 0 <= concern.wtimeout < 1 << 31):
+        raise BadRequest("w or wtimeout in write_concern is out of range")
+    return (
+        ("w", str(concern.w or concern.wmode or "majority")),
+        ("wtimeoutms", str(concern.wtimeout)),
+        ("journal", "true" if concern.j or concern.fsync else "false"),
+    )
+
+
+def build_write_concern(options: dict[str, str]) -> dict[str, Any]:
+    """Return the `writeConcern` of commands. It is never unacknowledged, and by default survives a failover."""
+    mode = options.get("w", "majority")
+    concern: dict[str, Any] = {"w": max(int(mode), 1) if re.fullmatch(_NUMBER, mode) else mode}
+    if timeout := int(options.get("wtimeoutms", 0)):
+        concern["wtimeout"] = timeout
+    if options.get("journal") == "true":
+        concern["j"] = True
+    return concern

@@ -1,0 +1,122 @@
+"""The MongoDB plugin's settings and statements. `tests/interop/test_database_mongodb.py` has a real server."""
+
+import base64
+
+import pytest
+from support.harness.node import running_node
+
+from strongroom_node.engines.database.plugins import mongodb
+from strongroom_node.engines.database.plugins.mongodb_statements import parse_user_statement
+from strongroom_node.engines.database.plugins.mongodb_url import (
+    build_write_concern,
+    parse_mongodb_url,
+    parse_write_concern,
+)
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.view import StorageView
+
+CONNECTION = {
+    "plugin_name": "mongodb-database-plugin",
+    "connection_url": "mongodb://{{username}}:{{password}}@db.test/admin",
+    "username": "manager",
+    "password": "p%40ss",
+    "verify_connection": False,
+}
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        await running.request("update", "sys/mounts/database", type="database")
+        yield running
+
+
+def test_url_is_split_into_its_hosts_options_and_password():
+    url = parse_mongodb_url("mongodb://ann:p%40ss@A.test,[::1]:2/shop?replicaSet=rs&retryWrites=true")
+    assert (url.username, url.password) == ("ann", "p@ss")
+    assert url.template == "mongodb://ann:{{password}}@A.test,[::1]:2/shop?replicaSet=rs&retryWrites=true"
+    assert (url.address.hosts, url.address.database) == ((("a.test", 27017), ("::1", 2)), "shop")
+    assert url.address.settings == (("replicaset", "rs"),)
+
+
+@pytest.mark.parametrize(
+    ("url", "mode"),
+    [
+        ("mongodb://a.test", "disable"),
+        ("mongodb://a.test/?ssl=true", "verify-full"),
+        ("mongodb://a.test/?tls=true&tlsInsecure=false", "verify-full"),
+        ("mongodb://a.test/?tls=true&tlsInsecure=true", "require"),
+        ("mongodb+srv://a.test", "verify-full"),
+        ("mongodb+srv://a.test/?tls=false", "disable"),
+    ],
+)
+def test_url_selects_the_tls_mode(url, mode):
+    assert parse_mongodb_url(url).address.tls == mode
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "mongodb://a.test/?tlsCAFile=ca.pem",
+        "mongodb://a.test/?tlsCertificateKeyFile=key.pem",
+        "mongodb://a.test/?authMechanism=MONGODB-AWS",
+        "mongodb://a.test/?authMechanism=GSSAPI",
+        "mongodb://a.test/?authMechanismProperties=ENVIRONMENT:gcp",
+        "mongodb://a.test/?tls=yes",
+        "mongodb://%2Fabsent%2Fmongodb.sock",
+        "mongodb://a.test,mongodb.SOCK:1",
+        "mongodb://a.test:0",
+        "mongodb://ann:marked/word@a.test/admin",
+        "mongodb+srv://a.test:27017",
+        "a.test:27017",
+    ],
+)
+def test_invalid_url_or_one_that_uses_the_nodes_files_or_identity_is_rejected(url):
+    with pytest.raises(BadRequest) as error:
+        parse_mongodb_url(url)
+    assert "marked" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "concern"),
+    [
+        ("{}", {"w": "majority"}),
+        ('{"wmode": "east", "wtimeout": 5000}', {"w": "east", "wtimeout": 5000}),
+        (base64.b64encode(b'{"W": 2, "FSync": true}').decode(), {"w": 2, "j": True}),
+    ],
+)
+def test_write_concern_is_converted(text, concern):
+    assert build_write_concern(dict(parse_write_concern(text))) == concern
+
+
+def test_writes_are_always_acknowledged():
+    assert build_write_concern({"w": "0"}) == {"w": 1}
+
+
+def test_role_without_a_database_belongs_to_the_users_database():
+    statement = parse_user_statement(['{"DB": "shop", "roles": [{"role": "read"}, {"role": "read", "db": "hr"}]}'])
+    assert statement.list_roles() == [{"role": "read", "db": "shop"}, {"role": "read", "db": "hr"}]
+    assert parse_user_statement([]).database == "admin"
+    with pytest.raises(BadRequest, match="must be JSON"):
+        parse_user_statement(["CREATE USER"])
+
+
+async def test_password_is_percent_decoded_as_in_vault(node):
+    await node.request("update", "database/config/mongo", "root", CONNECTION)
+    assert (await node.request("read", "database/root-creds/mongo")).data["password"] == "p@ss"
+
+
+async def test_invalid_write_concern_is_rejected(node):
+    error = await node.expect_error("update", "database/config/mongo", "root", CONNECTION, write_concern="majority")
+    assert "write_concern" in str(error)
+
+
+async def test_missing_driver_is_reported_with_the_name_of_the_extra(node, monkeypatch):
+    monkeypatch.setattr(mongodb, "find_spec", lambda _name: None)
+    error = await node.expect_error("update", "database/config/m", "root", CONNECTION | {"verify_connection": True})
+    assert "strongroom[mongodb]" in str(error)
+
+
+async def test_connection_is_rejected_while_an_older_node_is_in_the_cluster(node, monkeypatch):
+    monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= 3)
+    assert "upgrade" in str(await node.expect_error("update", "database/config/mongo", "root", CONNECTION))
