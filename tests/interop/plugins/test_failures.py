@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
 class PluginCluster(TLSCluster):
-    """Each node has its own plugin directory, which tells the nodes' plugin processes apart."""
+    """Each node has its own plugin directory, which identifies its plugin processes."""
 
     def add(self):
         node = super().add()
@@ -113,6 +113,12 @@ def checking_acknowledged_leases(cluster, prefix):
     name, lease_id = next(iter(leases.items()))
     cluster.call("POST", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert name not in cluster.call("LIST", f"engine/items/accounts/{prefix}").data["keys"]
+    cluster.wait_for_no_process(*cluster.standbys())
+
+
+def test_standby_forwards_help_and_openapi_and_runs_no_plugin(cluster):
+    assert "A test engine." in cluster.call("GET", "engine/?help=1").body["help"]
+    assert "/engine/creds/{name}" in cluster.call("GET", "sys/internal/specs/openapi?mount=engine/").body["paths"]
     cluster.wait_for_no_process(*cluster.standbys())
 
 
