@@ -46,7 +46,7 @@ _log = structlog.get_logger("plugin")
 
 
 class PluginProcess:
-    """A plugin below its supervisor. `on_exit` is called once both have ended, and all resources are released."""
+    """A plugin below its supervisor. `on_exit` is called once both have exited, and all resources are released."""
 
     def __init__(self, binary: PluginBinary, on_exit: Callable[["PluginProcess"], None]) -> None:
         self.binary = binary
@@ -234,7 +234,7 @@ class PluginProcess:
     # --- end
 
     async def stop(self) -> None:
-        """Ask the plugin to exit, kill it if it does not, and wait for its end. Idempotent."""
+        """Shut the plugin down, kill it if it does not exit, and wait for that. Idempotent."""
         was_running, self.is_running = self.is_running, False
         self._is_stopping |= was_running or self._channel is None  # a process that has failed still counts as crashed
         try:

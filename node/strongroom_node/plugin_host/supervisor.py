@@ -1,4 +1,4 @@
-"""The parent process of one plugin, which ends the plugin's process group when the node exits or asks for it.
+"""The parent process of one plugin, which kills the plugin's process group when the node exits or stops it.
 
 The node runs this file as a script, with the plugin's verified descriptor and its temporary directory as arguments.
 Standard input is a socket to the node: it delivers the command line and the environment, takes the plugin's exit code,

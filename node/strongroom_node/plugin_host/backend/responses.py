@@ -70,7 +70,7 @@ def build_error(error: messages.ProtoError, status: int, text: str) -> errors.Re
 
 
 def decode_data(name: str, reply: messages.RequestReply, *, is_login: bool = False) -> dict[str, Any] | None:
-    """Return the data of a reply. Raises the RequestError that the reply stands for, or PluginFailed."""
+    """Return the data of a reply. Raises the RequestError that the reply reports, or PluginFailed."""
     data = None if reply.response is None else decode_object(name, reply.response.data)
     if data and data.get("error") is not None and data.keys() <= {"error", "data"}:
         text = sanitize_text(str(data["error"]))
