@@ -5,6 +5,7 @@ from support.harness.node import running_node
 
 from strongroom_node.core.development import register_development_plugins
 from strongroom_node.core.mounts.external import rank_version
+from strongroom_node.engines.kv.catalog import is_kv_mount
 from strongroom_node.plugin_host.binary import HostSettings
 from strongroom_node.plugin_host.errors import PluginUnavailable
 from strongroom_node.plugin_host.host import PluginDescription
@@ -109,6 +110,16 @@ async def test_override_serves_only_new_mounts_which_never_become_built_in(node)
     assert (await node.request("read", f"{CATALOG}/kv")).data["builtin"]
     assert "not found in the catalog" in str(await node.expect_error("update", "external/a", key="value"))
     await node.request("delete", "sys/mounts/external")
+
+
+async def test_tools_for_built_in_engines_do_not_use_the_storage_of_an_override(node):
+    for name in ("kv", "transit"):
+        await node.request("update", f"{CATALOG}/{name}", **ENTRY)
+        await node.request("update", f"sys/mounts/{name}", type=name)
+    assert not is_kv_mount(node.core.components.mounts.get("kv/"))
+    assert "not in a transit mount" in str(
+        await node.expect_error("update", "sys/import/transit-key/transit/a", key={})
+    )
 
 
 async def test_namespace_uses_a_plugin_only_while_it_is_opened_to_it(node):
