@@ -90,7 +90,7 @@ async def _create_user(
     secret.internal["username"] = username
 
     def record_user(tx: Transaction) -> None:
-        if CONFIGS.get(tx, connection) is None:  # deleted meanwhile, and not retained to revoke this user
+        if CONFIGS.get(tx, connection) is None:  # deleted concurrently, and not retained to revoke this user
             raise BadRequest(f'the connection "{connection}" was deleted')
         tx.put(build_user_key(connection, username), intent.lease_id.encode())
 
