@@ -1,13 +1,20 @@
 """Module paths, names, keywords and attributes of earlier releases keep working, and warn with their successor."""
 
 import importlib
+import inspect
 from dataclasses import replace
 
 import pytest
 
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams
+from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
+from strongroom_node.sdk.jwt.provider_cache import ProviderCache
+from strongroom_node.sdk.ldap.connection import Connection
+from strongroom_node.sdk.names.username_functions import bind_functions
+from strongroom_node.sdk.reservations import Reservation
+from strongroom_node.sdk.rotation import root
 
 FIELDS = {"name": Text("The name.")}
 
@@ -36,6 +43,36 @@ def test_released_name_is_its_successor_and_warns_at_the_import(module, name, su
     successor_module, _, successor_name = successor.rpartition(".")
     assert imported is getattr(importlib.import_module(successor_module), successor_name)
     assert {warning.filename for warning in caught} == {"<string>"}
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "value"),
+    [
+        ("aws", "RETRY_DELAY_SECONDS", 0.25),
+        ("cloud.rest", "CONSISTENCY_DELAY_SECONDS_MAX", 5.0),
+        ("aws_rotation", "Change", KeyRotation),
+        ("aws_rotation", "KeyNotPropagated", root.KeyNotPropagated),
+        ("aws_rotation", "NotYet", root.KeyNotPropagated),
+        ("aws_rotation", "TASK", root.TASK),
+        ("aws_rotation", "TASK_SECONDS", 30.0),
+    ],
+)
+def test_released_name_keeps_its_value(module, name, value):
+    with pytest.warns(DeprecationWarning, match=f"{name} is deprecated"):
+        assert run_import(f"from strongroom_node.sdk.{module} import {name}")[name] == value
+
+
+def test_released_records_of_an_aws_key_rotation_keep_their_prefix():
+    with pytest.warns(DeprecationWarning, match="CHANGE is deprecated"):
+        assert run_import("from strongroom_node.sdk.aws_rotation import CHANGE")["CHANGE"].prefix == "root-rotation"
+
+
+@pytest.mark.parametrize(
+    ("function", "keyword"),
+    [(Connection.search, "asked"), (ProviderCache, "ask"), (bind_functions, "given"), (Reservation.give_up, "name")],
+)
+def test_signature_has_the_released_keyword(function, keyword):
+    assert keyword in inspect.signature(function).parameters
 
 
 def test_renamed_name_of_a_module_that_moved_to_the_client():

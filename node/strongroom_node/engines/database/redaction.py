@@ -4,6 +4,8 @@ import re
 from collections.abc import Collection
 from typing import Final
 
+from strongroom_node.sdk.deprecation import renamed_parameters
+
 REDACTED: Final = "[…]"
 CHARACTERS_MAX: Final = 512
 MESSAGE_CHARACTERS_MAX: Final = 4096
@@ -12,6 +14,7 @@ _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 
 
+@renamed_parameters(known="safe_words")
 def redact_message(message: str, written: str, safe_words: Collection[str], secrets: Collection[str]) -> str:
     """Redact secrets, and every quoted word that is neither in `written` nor in `safe_words`.
 

@@ -27,6 +27,7 @@ from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.web.response import WebDisconnected
 
@@ -325,3 +326,6 @@ def _parse_origin(url: str) -> tuple[str, str, int | None]:
         return parts.scheme, parts.hostname or "", parts.port or {"https": 443, "http": 80}.get(parts.scheme)
     except ValueError:
         return "", "", None
+
+
+keep_released_names(__name__, CONSISTENCY_DELAY_SECONDS_MAX="CONSISTENCY_BACKOFF.max_seconds")

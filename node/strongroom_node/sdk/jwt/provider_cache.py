@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, Generic, TypeVar
 
+from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebFailed
 
@@ -18,8 +19,9 @@ T = TypeVar("T")
 
 
 class ProviderCache(Generic[T]):
-    """One cached provider response. `ask` fetches it and may raise WebFailed; `now` returns Unix seconds."""
+    """One cached provider response. `fetch` requests it and may raise WebFailed; `now` returns Unix seconds."""
 
+    @renamed_parameters(ask="fetch")
     def __init__(self, fetch: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
         """Start empty. The first `get` fetches the response."""
         self._fetch = fetch

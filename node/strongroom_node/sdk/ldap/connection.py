@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.ldap.ber import (
     ENUMERATED,
     OCTETS,
@@ -212,6 +212,7 @@ class Connection:
         """Perform an anonymous bind."""
         await self._send_bind(b"", b"")
 
+    @renamed_parameters(asked="query")
     async def search(self, query: Search) -> list[Entry]:
         """Return the matching entries, ignoring referrals to other servers. Raises DirectoryErrorResult."""
         result_entries: list[Entry] = []

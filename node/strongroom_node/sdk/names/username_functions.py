@@ -16,7 +16,7 @@ from strongroom_node import gotemplate
 from strongroom_node.gotemplate.formatting import format_value, sprint
 from strongroom_node.gotemplate.signatures import shallow
 from strongroom_node.gotemplate.times import Time
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.parsing.globs import matches_any
 
 Value = str | int | bool
@@ -135,6 +135,7 @@ def _slice(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
 
 
+@renamed_parameters(given="inputs")
 def bind_functions(inputs: FunctionInputs, calls_max: int) -> dict[str, gotemplate.Function]:
     """Return the functions for one evaluation, which may call them with arguments at most `calls_max` times."""
     calls = itertools.count(1)

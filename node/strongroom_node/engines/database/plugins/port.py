@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol, runtime_checkable
 
 from strongroom_node.engines.database.statements import Dialect, Statement
+from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 CHANGE_TIMEOUT_SECONDS: Final = 5
@@ -75,6 +76,7 @@ class ServerInfo:
     """Whether a change may continue after its timeout."""
 
 
+@renamed_fields(takes_any="skip_verify")
 @dataclass(frozen=True, slots=True)
 class TLSFiles:
     """A connection's CA certificates, client certificate and key, in PEM."""
@@ -87,11 +89,6 @@ class TLSFiles:
     """The name expected in the server's certificate, if it differs from the host."""
     skip_verify: bool = False
     """Whether to skip verification of the server's certificate."""
-
-    @property
-    def takes_any(self) -> bool:
-        """Return `skip_verify`, under the name that plugins for earlier releases use."""
-        return self.skip_verify
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +158,7 @@ class DatabaseSession(Protocol):
     async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Remove the users that exist. A user that cannot be removed is locked out before the error is raised."""
 
-    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:
+    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int, /) -> dict[str, str]:
         """Return the users whose marks start with `mark_prefix`, with their marks.
 
         A database without marks returns the users whose names start with `name_prefix`.

@@ -258,5 +258,6 @@ keep_released_names(
     temporary_keys="parse_temporary_credentials",
     keys_of_node="load_node_credentials",
     describe_refusal="describe_aws_error",
+    RETRY_DELAY_SECONDS="RETRY_BACKOFF.initial_seconds",
     ENTERPRISE_ANSWER="ENTERPRISE_RESPONSE",
 )

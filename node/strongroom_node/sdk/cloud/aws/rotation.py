@@ -20,6 +20,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.rotation import root as root_rotation  # noqa: F401  -- holds successors of released names
 from strongroom_node.sdk.rotation.root import RootKey, RootRotation
 from strongroom_storage.transaction import Transaction
 
@@ -76,7 +77,7 @@ class KeyRotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     def __repr__(self) -> str:
         """Omit the secret key."""
-        return f"<Change {self.old_access_key} to {self.access_key}>"
+        return f"<KeyRotation {self.old_access_key} to {self.access_key}>"
 
 
 class AccessKeyRotation(RootRotation[KeyRotation]):
@@ -170,4 +171,16 @@ PATHS = (
 )
 
 
-keep_released_names(__name__, KEY_TRIES="KEY_ATTEMPTS")
+ROTATION_RECORDS: Final = Records("root-rotation", KeyRotation)
+"""The rotation in progress, for plugins of earlier releases that read it."""
+
+keep_released_names(
+    __name__,
+    KEY_TRIES="KEY_ATTEMPTS",
+    Change="KeyRotation",
+    CHANGE="ROTATION_RECORDS",
+    KeyNotPropagated="root_rotation.KeyNotPropagated",
+    NotYet="root_rotation.KeyNotPropagated",
+    TASK="root_rotation.TASK",
+    TASK_SECONDS="root_rotation.TASK_SECONDS",
+)
