@@ -115,7 +115,7 @@ class DatabaseSession(Protocol):
         """Read the leader row. With `verify_primary`, also check as far as possible that the server is the primary."""
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
-        """Read the leader row with proof, and the next entries above index `after`. They are durable."""
+        """Read the leader row from a verified primary, and the next entries above index `after`. They are durable."""
 
     # Leading
 

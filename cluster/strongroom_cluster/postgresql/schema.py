@@ -53,11 +53,11 @@ class Statements:
     find_schema: str
     prepare: str
     find_duplicates: str
-    prove: str
+    verify_primary: str
     read_leader: str
-    read_leader_and_prove: str
+    read_leader_and_verify: str
     fetch: str
-    fetch_and_prove: str
+    fetch_and_verify: str
     upgrade_format: str
     take_leadership: str
     append: str
@@ -71,14 +71,14 @@ class Statements:
     get_part: str
     commit_snapshot: str
     find_compactable_index: str
-    drop_entries: str
-    drop_states: str
-    drop_parts: str
+    delete_entries: str
+    delete_old_snapshots: str
+    delete_orphaned_parts: str
 
 
 # A read that commits: with synchronous standbys, a deposed primary cannot complete it. PostgreSQL checks the privilege
 # for the function even in a branch that is not taken, so statements come with and without it.
-_PROOF: Final = "pg_logical_emit_message(true, 'strongroom', '')"
+_VERIFY: Final = "pg_logical_emit_message(true, 'strongroom', '')"
 _CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
@@ -133,11 +133,11 @@ _TEMPLATES: Final = Statements(
         f" FROM {{lead}} AS l, ({_LOCKS}) AS k"
         f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE.format('$2::text')} & 4294967295"
     ),
-    prove=f"SELECT {_PROOF}",
+    verify_primary=f"SELECT {_VERIFY}",
     read_leader=f"SELECT {_LEADER_ROW} FROM {{lead}} AS l",
-    read_leader_and_prove=f"SELECT {_LEADER_ROW}, {_PROOF} AS proof FROM {{lead}} AS l",
+    read_leader_and_verify=f"SELECT {_LEADER_ROW}, {_VERIFY} AS proof FROM {{lead}} AS l",
     fetch=f"SELECT {_LEADER_ROW}, {_ENTRIES}",
-    fetch_and_prove=f"SELECT {_LEADER_ROW}, (SELECT {_PROOF}) AS proof, {_ENTRIES}",
+    fetch_and_verify=f"SELECT {_LEADER_ROW}, (SELECT {_VERIFY}) AS proof, {_ENTRIES}",
     # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
     # not known members but still follow the log.
     upgrade_format=(
@@ -180,13 +180,15 @@ _TEMPLATES: Final = Statements(
         "SELECT coalesce(max(index), 0) FROM"
         " (SELECT index, sum(octet_length(data)) OVER (ORDER BY index DESC) AS since FROM {log}) AS l WHERE since > $1"
     ),
-    drop_entries=(
+    delete_entries=(
         "WITH gone AS (DELETE FROM {log} WHERE EXISTS (" + _HELD + ") AND index IN"
         " (SELECT index FROM {log} WHERE index <= $2 ORDER BY index LIMIT $3) RETURNING 1)"
         " SELECT count(*) FROM gone HAVING count(*) > 0"
     ),
-    drop_states=("DELETE FROM {states} WHERE EXISTS (" + _HELD + ") AND index < (SELECT max(index) FROM {states})"),
-    drop_parts=(
+    delete_old_snapshots=(
+        "DELETE FROM {states} WHERE EXISTS (" + _HELD + ") AND index < (SELECT max(index) FROM {states})"
+    ),
+    delete_orphaned_parts=(
         "WITH gone AS (DELETE FROM {state} WHERE EXISTS (" + _HELD + ") AND (id, part) IN"
         " (SELECT id, part FROM {state} WHERE id NOT IN (SELECT id FROM {states}) AND id <> ALL ($3::bigint[])"
         " LIMIT $2) RETURNING 1)"

@@ -28,7 +28,7 @@ class SessionContext:
     process: int  # a random ID of this process
     statements: Statements  # usable once `create_tables` has found the schema
     has_standbys: bool = False
-    has_warned_of_proof: bool = False
+    has_logged_verify_failure: bool = False
 
 
 class PostgresqlSession:
@@ -82,7 +82,7 @@ class PostgresqlSession:
             )
         row = rows[0]
         if row["standbys"]:
-            await self._run_verifying_query(self._sql.prove)
+            await self._run_verifying_query(self._sql.verify_primary)
         return LogExtent(row["history"], row["last_index"], row["term"], row["format"])
 
     async def claim_node_id(self) -> str | None:
@@ -98,13 +98,13 @@ class PostgresqlSession:
         """Read the leader row."""
         sql = self._sql
         rows = await (
-            self._read(sql.read_leader, sql.read_leader_and_prove) if verify_primary else self._query(sql.read_leader)
+            self._read(sql.read_leader, sql.read_leader_and_verify) if verify_primary else self._query(sql.read_leader)
         )
         return _parse_leader_row(rows[0])
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row and the next entries in one statement."""
-        rows = await self._read(self._sql.fetch, self._sql.fetch_and_prove, after)
+        rows = await self._read(self._sql.fetch, self._sql.fetch_and_verify, after)
         entries = [LogEntry(row["index"], row["entry_term"], row["data"]) for row in rows if row["index"] is not None]
         return _parse_leader_row(rows[0]), entries
 
@@ -121,8 +121,8 @@ class PostgresqlSession:
             return await self._query(query, *arguments)
         except DatabaseRejected as error:
             self._context.has_standbys = False  # the operator may remove them instead of granting the privilege
-            if not self._context.has_warned_of_proof:
-                self._context.has_warned_of_proof = True
+            if not self._context.has_logged_verify_failure:
+                self._context.has_logged_verify_failure = True
                 reason = f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}"
                 _log.warning(reason)
             raise
@@ -181,15 +181,15 @@ class PostgresqlSession:
 
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of entries."""
-        return bool(await self._query(self._sql.drop_entries, term, last, _DELETE_ENTRIES_MAX))
+        return bool(await self._query(self._sql.delete_entries, term, last, _DELETE_ENTRIES_MAX))
 
     async def delete_old_snapshots(self, term: int) -> None:
         """Delete all snapshots except the latest."""
-        await self._query(self._sql.drop_states, term)
+        await self._query(self._sql.delete_old_snapshots, term)
 
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of orphaned parts."""
-        return bool(await self._query(self._sql.drop_parts, term, _DELETE_PARTS_MAX, list(active_uploads)))
+        return bool(await self._query(self._sql.delete_orphaned_parts, term, _DELETE_PARTS_MAX, list(active_uploads)))
 
 
 def _parse_leader_row(row: Any) -> LeaderRow:

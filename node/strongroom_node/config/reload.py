@@ -61,13 +61,13 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
         if name == "listeners" or getattr(old, name) == getattr(new, name):
             continue
         (changed if name in RELOADABLE_SETTINGS else needs_restart).append(name)
-    listeners, waiting_listeners = _plan_listener_reload(old, new)
+    listeners, listener_needs_restart = _plan_listener_reload(old, new)
     config = replace(old, listeners=listeners, **{name: getattr(new, name) for name in changed})
     return ReloadPlan(
         config,
         tuple(changed),
         tuple(listener for listener in listeners if listener.type == "tcp" and not listener.tls_disable),
-        (*needs_restart, *waiting_listeners),
+        (*needs_restart, *listener_needs_restart),
     )
 
 

@@ -160,7 +160,7 @@ def run_operation_token_commands(tmp_path, binary):
         assert run("write", DR + "secondary/promote", f"dr_operation_token={token}")["data"]["exact"]
 
 
-def test_the_link_verifies_tls_in_both_directions_and_workers_follow_the_role(tmp_path):
+def test_link_verifies_tls_in_both_directions_and_workers_adopt_the_replication_role(tmp_path):
     authority = Authority(now=time.time() - 60)
     leaf = authority.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
     for name, text in (("crt", leaf.pem), ("key", leaf.key_pem), ("ca", authority.pem.replace("\n", "\r\n"))):

@@ -113,7 +113,7 @@ async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
 
 
-async def test_a_new_link_does_not_report_the_primarys_encryptions_back_to_it(pair):
+async def test_a_new_link_does_not_report_the_primarys_encryption_count_back_to_it(pair):
     east, west = pair.east, pair.west
     await pair.link()
     barrier = east.store.barrier

@@ -99,7 +99,7 @@ async def create_tag(engine: AWSAuthEngine, request: Request) -> Response | None
     )
     if tag.disallow_reauthentication and tag.allow_instance_migration:
         raise BadRequest("cannot set both disallow_reauthentication and allow_instance_migration")
-    if any(sign in text for text in (tag.instance_id, *(tag.policies or ())) for sign in ":=,"):
+    if any(separator in text for text in (tag.instance_id, *(tag.policies or ())) for separator in ":=,"):
         raise BadRequest("a role tag cannot contain names with colons, commas or equals signs")
     value = tag.serialize(role.tag_key, encode_base64(random_bytes(8)))
     if len(value) > TAG_CHARACTERS_MAX:

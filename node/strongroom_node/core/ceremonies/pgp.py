@@ -32,7 +32,7 @@ def parse_recipient(text: str) -> PGPRecipient:
     It encrypts a test message, so that an expired, revoked or signing-only key is rejected before a ceremony starts and
     not after the shares have been generated.
     """
-    import pysequoia  # noqa: PLC0415  -- see Recipient.encrypt
+    import pysequoia  # noqa: PLC0415  -- see PGPRecipient.encrypt
 
     if len(text) > KEY_CHARACTERS_MAX:
         raise SharePlanInvalid(f"error decoding given PGP key: longer than {KEY_CHARACTERS_MAX} characters")

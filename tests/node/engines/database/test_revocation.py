@@ -225,7 +225,7 @@ async def test_an_open_transaction_reads_nothing_after_the_revocation(harness):
 
 
 @pytest.mark.parametrize("administrator", ["createrole"])
-async def test_another_users_lock_does_not_delay_the_lockout(harness):
+async def test_login_is_disabled_although_another_users_lock_blocks_the_revocation(harness):
     lease, blocker = await harness.lease(), harness.log_in(**(await harness.lease()).data)
     session = harness.log_in(**lease.data)
     blocker("BEGIN; GRANT SELECT ON orders TO PUBLIC")  # grants nothing, but locks the table's ACL

@@ -46,7 +46,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
 _KEY_REQUIRED: Final = "Must have private key to revoke via the /revoke-with-key path"
-_NO_KEY: Final = "provided private key does not match certificate's public key"
+_KEY_MISMATCH: Final = "provided private key does not match certificate's public key"
 _ISSUER_DELETED: Final = (
     "The certificate's issuer was deleted, so no CRL can list it. It will be revoked when you import that issuer again."
 )
@@ -80,7 +80,7 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
     except DERInvalid:
         is_same_key = False
     if not is_same_key:
-        raise BadRequest(_NO_KEY)
+        raise BadRequest(_KEY_MISMATCH)
     # Equal public keys prove nothing: a private key can be forged around any certificate's public key.
     await engine.run(private, keypair.validate_private, private)
     return await _revoke_or_defer(engine, certificate, issuer)
