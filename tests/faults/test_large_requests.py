@@ -121,6 +121,7 @@ def list_largest_requests():
     vhosts = {f"vhost-{number}": {"configure": ".*", "write": ".*", "read": ".*"} for number in range(3_800)}
     yield "rabbitmq/roles/large", {"vhosts": json.dumps(vhosts)}
     yield "consul/roles/large", {"service_identities": [f"service-{number}:dc1,dc2" for number in range(5_000)]}
+    yield "nomad/role/large", {"policies": [f"policy-{number}" for number in range(1_000)]}
     ldif = "dn: cn={{.Username}}\n" + "description: {{.RoleName}} of {{.DisplayName}}\n" * 1_300
     yield "ldap/role/large", dict.fromkeys(("creation_ldif", "deletion_ldif", "rollback_ldif"), ldif)
     rules = "rules:\n" + '- {apiGroups: [""], resources: [pods], verbs: [get]}\n' * 1_200

@@ -28,6 +28,10 @@ class TestVault(ImportSuite):
         source.post("auth/github/map/teams/eng", value="a,b")
         source.post("auth/okta/users/bob", groups="eng", policies="a")
         source.post("auth/okta/groups/eng", policies="a,b")
+        source.post("sys/mounts/nomad", type="nomad")
+        source.post("nomad/config/access", address="http://127.0.0.1:1", token=MARKED)
+        source.post("nomad/config/lease", ttl="1h")
+        source.post("nomad/role/app", type="management", **{"global": True})
         source.post("sys/mounts/consul", type="consul")
         source.post("consul/config/access", address="127.0.0.1:1", token=MARKED)
         source.post("consul/roles/app", consul_policies="a", service_identities="web:dc1", ttl="1h")
@@ -51,7 +55,14 @@ class TestVault(ImportSuite):
         assert "does not return secret" in list_paths(report, "omitted")["auth/radius/config"]
         assert target.get("auth/ldap/config")["userdn"] == "ou=people"
         assert not [entry for entry in report["omitted"] if "does not have" in entry["reason"]]
-        for path in ("auth/okta/groups/eng", "consul/roles/app", "kubernetes/roles/app", "ldap/role/app"):
+        for path in (
+            "auth/okta/groups/eng",
+            "consul/roles/app",
+            "kubernetes/roles/app",
+            "ldap/role/app",
+            "nomad/config/lease",
+            "nomad/role/app",
+        ):
             assert target.get(path) is not None
 
     def test_a_source_that_ignores_the_namespace_is_not_imported(self, source, target, tmp_path):
