@@ -90,7 +90,10 @@ async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_names
     token = await create_token(node, "a/c/", type="batch")
     with node.core.store.barrier.root_view.transaction() as tx:
         for key, value in node.core.components.tokens.build_rotation_records().items():
-            tx.put(key, value)
+            if value is None:
+                tx.delete(key)
+            else:
+                tx.put(key, value)
     await tx.commit()
     assert isinstance(await node.expect_error("read", "a/c/kv/x", token), PermissionDenied)
 
