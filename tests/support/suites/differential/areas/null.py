@@ -68,7 +68,10 @@ SAMPLES = (
     Sample("azure/roles/$name", "azure_roles", "", REJECTED),
     Sample("sys/mfa/validate", "mfa_payload", {}, REJECTED, {"mfa_request_id": "unknown"}),
 )
-TYPES_WITHOUT_SAMPLE = {"ByteSize": "Only automated snapshots have such a field, and they need Vault Enterprise."}
+TYPES_WITHOUT_SAMPLE = {
+    "ByteSize": "Only automated snapshots have such a field, and they need Vault Enterprise.",
+    "_Words": "Only a plugin's registration has such fields. It replaces the whole entry, so null keeps no earlier value.",
+}
 
 CASES = tuple(
     Case(
