@@ -52,15 +52,15 @@ def build_alias(entity_id: str, accessor: str, mount_type: str, name: str, now: 
 def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
     """Write an entity and update its indexes. Raise BadRequest if another entity has its name or one of its aliases."""
     name_key = keys.encode_name(after.name)
-    holder = tx.get(keys.ENTITY_NAME + name_key)
-    if holder is not None and keys.unpack_pair(holder)[0] != after.id:
+    name_entry = tx.get(keys.ENTITY_NAME + name_key)
+    if name_entry is not None and keys.unpack_pair(name_entry)[0] != after.id:
         raise BadRequest("entity name is already in use")
     if before is not None and keys.encode_name(before.name) != name_key:
         tx.delete(keys.ENTITY_NAME + keys.encode_name(before.name))
     tx.put(keys.ENTITY_NAME + name_key, keys.pack_pair(after.id, after.name))
     for alias in () if before is None else before.aliases:
         if alias not in after.aliases:
-            _drop_alias(tx, alias)
+            _delete_alias_indexes(tx, alias)
     for alias in after.aliases:
         if before is None or alias not in before.aliases:
             existing = tx.get(_build_alias_key(alias))
@@ -77,7 +77,7 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
 def delete(tx: Transaction, entity: Entity) -> None:
     """Delete an entity with its aliases and group memberships. The entity's tokens become unusable."""
     for alias in entity.aliases:
-        _drop_alias(tx, alias)
+        _delete_alias_indexes(tx, alias)
     groups.remove_all_memberships(tx, entity.id)
     for merged in entity.merged:
         tx.delete(keys.ENTITY_MERGED + merged)
@@ -146,6 +146,6 @@ def _build_alias_key(alias: Alias) -> str:
     return f"{keys.ALIAS_NAME}{alias.mount_accessor}/{keys.encode_name(alias.name)}"
 
 
-def _drop_alias(tx: Transaction, alias: Alias) -> None:
+def _delete_alias_indexes(tx: Transaction, alias: Alias) -> None:
     tx.delete(keys.ALIAS + alias.id)
     tx.delete(_build_alias_key(alias))

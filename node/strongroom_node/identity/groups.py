@@ -49,19 +49,19 @@ def get_by_name(tx: Transaction, name: str) -> Group | None:
     return None if group_id is None else get(tx, keys.unpack_pair(group_id)[0])
 
 
-def build_group(tx: Transaction, now: int, name: str, kind: str) -> Group:
+def build_group(tx: Transaction, now: int, name: str, group_type: str) -> Group:
     """Build a group without storing it. Generate a unique name if none is provided."""
     while not name:
         generated_name = f"group_{random_bytes(4).hex()}"
         name = generated_name if get_by_name(tx, generated_name) is None else ""
-    return Group(id=random_uuid(), name=name, type=kind, created=now, updated=now, modify_index=0)
+    return Group(id=random_uuid(), name=name, type=group_type, created=now, updated=now, modify_index=0)
 
 
 def put(tx: Transaction, before: Group | None, after: Group) -> None:
     """Write a group and update its indexes. Raise BadRequest if another group has its name or alias."""
     name_key = keys.encode_name(after.name)
-    holder = tx.get(keys.GROUP_NAME + name_key)
-    if holder is not None and keys.unpack_pair(holder)[0] != after.id:
+    name_entry = tx.get(keys.GROUP_NAME + name_key)
+    if name_entry is not None and keys.unpack_pair(name_entry)[0] != after.id:
         raise BadRequest("group name is already in use")
     if before is not None and keys.encode_name(before.name) != name_key:
         tx.delete(keys.GROUP_NAME + keys.encode_name(before.name))
@@ -70,7 +70,7 @@ def put(tx: Transaction, before: Group | None, after: Group) -> None:
     if after.alias is not None and existing is not None and keys.unpack_pair(existing)[0] != after.alias.id:
         raise BadRequest("group alias is already in use by another group")
     if before is not None and before.alias is not None and before.alias != after.alias:
-        _drop_alias(tx, before.alias)
+        _delete_alias_indexes(tx, before.alias)
     if after.alias is not None:
         tx.put(keys.GROUP_ALIAS + after.alias.id, after.id.encode())
         tx.put(_build_alias_key(after.alias), keys.pack_pair(after.alias.id, after.id))
@@ -86,7 +86,7 @@ def delete(tx: Transaction, group: Group) -> None:
     for parent in list_parents(tx, group.id):
         _unlink_child(tx, parent, group.id)
     if group.alias is not None:
-        _drop_alias(tx, group.alias)
+        _delete_alias_indexes(tx, group.alias)
     tx.delete(keys.GROUP_NAME + keys.encode_name(group.name))
     tx.delete(keys.GROUP + group.id)
 
@@ -233,14 +233,14 @@ def compute_external_changes(
         if stored_group_id is not None:
             desired.add(keys.unpack_pair(stored_group_id)[1])
     current = list_direct_groups(source, entity_id)
-    left = []
+    left_ids = []
     for group_id in current:
         group = None if group_id in desired else get(source, group_id)
         if group is None or group.type != "external":
             continue
         if group.alias is None or group.alias.mount_accessor == accessor:
-            left.append(group_id)
-    return sorted(desired.difference(current)), left
+            left_ids.append(group_id)
+    return sorted(desired.difference(current)), left_ids
 
 
 def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
@@ -267,6 +267,6 @@ def _build_alias_key(alias: Alias) -> str:
     return f"{keys.GROUP_ALIAS_NAME}{alias.mount_accessor}/{keys.encode_name(alias.name)}"
 
 
-def _drop_alias(tx: Transaction, alias: Alias) -> None:
+def _delete_alias_indexes(tx: Transaction, alias: Alias) -> None:
     tx.delete(keys.GROUP_ALIAS + alias.id)
     tx.delete(_build_alias_key(alias))

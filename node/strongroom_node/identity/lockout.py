@@ -223,7 +223,7 @@ class UserLockout:
         locked, namespace_id = self._locked, self._namespace_id
         if locked.size >= locked.entries_max:
             for expired_user in [
-                expired_user for expired_user, end in locked.get_users(namespace_id).items() if end <= now
+                expired_user for expired_user, expires_at in locked.get_users(namespace_id).items() if expires_at <= now
             ]:
                 locked.pop(namespace_id, expired_user)
         locked.put(namespace_id, user, until)

@@ -16,7 +16,7 @@ class MeteredSeal:
 
     def __init__(self, seal: Seal, count: CallRecorder, clock: Callable[[], float] = time.perf_counter) -> None:
         self._seal = seal
-        self._count = count
+        self._record_call = count
         self._clock = clock
 
     @property
@@ -58,7 +58,7 @@ class MeteredSeal:
             yield
             is_failed = False
         finally:
-            self._count(operation, self._clock() - started_at, is_failed)
+            self._record_call(operation, self._clock() - started_at, is_failed)
 
     def __repr__(self) -> str:
         """Show the underlying seal."""

@@ -24,7 +24,7 @@ STALE_VERSIONS_MAX: Final = 16
 """Versions that one write destroys. There is more than one only after lost responses or another client's writes."""
 
 _LABEL_CHARACTERS_MAX: Final = 63
-_UNPROVEN: Final = "delete it there, or grant secretmanager.secrets.get if this destination created it"
+_UNKNOWN_OWNER_HINT: Final = "delete it there, or grant secretmanager.secrets.get if this destination created it"
 _CONFLICTS: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
 _NO_RECEIPT: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
 
@@ -128,7 +128,7 @@ class SecretManager:
             )
         except CloudError as error:
             if error.code == "ALREADY_EXISTS":
-                raise ForeignSecret(name, _UNPROVEN) from error
+                raise ForeignSecret(name, _UNKNOWN_OWNER_HINT) from error
             raise
         await receipt.save(**_NO_RECEIPT | {"etag": convert_response(response, _Resource).etag})
 
@@ -139,16 +139,18 @@ class SecretManager:
         except CloudError as error:
             if error.status not in {403, 404}:
                 raise
-            return error.status == 403 and bool(receipt.get("etag")) and await self._prove_by_etag(name, receipt)
+            return error.status == 403 and bool(receipt.get("etag")) and await self._verify_owner_by_etag(name, receipt)
         secret = convert_response(response, _Resource)
         if secret.labels.get(OWNER_TAG) != self._labels[OWNER_TAG]:
             raise ForeignSecret(name)
-        await receipt.save(etag=secret.etag if secret.labels == self._labels else await self._label(name, secret.etag))
+        await receipt.save(
+            etag=secret.etag if secret.labels == self._labels else await self._set_labels(name, secret.etag)
+        )
         return True
 
-    async def _prove_by_etag(self, name: str, receipt: Receipt) -> bool:
+    async def _verify_owner_by_etag(self, name: str, receipt: Receipt) -> bool:
         try:
-            etag = await self._label(name, receipt.get("etag"))
+            etag = await self._set_labels(name, receipt.get("etag"))
         except CloudError as error:
             if error.status == 404:
                 return False
@@ -157,12 +159,12 @@ class SecretManager:
             version, condition = receipt.get("version"), {"etag": receipt.get("version_etag")}
             if not version or not await self._destroy_version(name, version, condition):
                 # Not ForeignSecret, after which a deletion counts as done: this secret may hold our value.
-                raise BadRequest(*ForeignSecret(name, _UNPROVEN).messages) from error
-            etag = await self._label(name, "")
+                raise BadRequest(*ForeignSecret(name, _UNKNOWN_OWNER_HINT).messages) from error
+            etag = await self._set_labels(name, "")
         await receipt.save(etag=etag)
         return True
 
-    async def _label(self, name: str, etag: str) -> str:
+    async def _set_labels(self, name: str, etag: str) -> str:
         """Set a secret's labels, if it has this etag or `etag` is empty. Return its new etag."""
         body = {"labels": self._labels, **({"etag": etag} if etag else {})}
         response = await self._gcp.call(

@@ -196,7 +196,7 @@ class SyncStore:
             association,
             status=SyncStatus.PENDING,
             updated=association.updated if is_waiting else now,
-            due=min(association.due or now, now),  # a secret that changes constantly keeps its place
+            due=min(association.due or now, now),  # a secret that changes constantly keeps its position in the queue
             changes=association.changes + 1,
             is_forced=association.is_forced or is_forced,
         )

@@ -60,15 +60,15 @@ def _describe_root(root: RootConfig) -> dict[str, Any]:
     return response_data | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
 
 
-def _parse_lease_times(_before: AWSLeaseConfig | None, request: Request) -> AWSLeaseConfig:
+def _parse_lease_config(_before: AWSLeaseConfig | None, request: Request) -> AWSLeaseConfig:
     for name in ("lease", "lease_max"):
         if not request.has(name):
             raise BadRequest(f"'{name}' is a required parameter")
     return apply_request_fields(AWSLeaseConfig(), request)
 
 
-def _describe_lease(times: AWSLeaseConfig) -> dict[str, str]:
-    return {name: format_duration(seconds) for name, seconds in msgspec.structs.asdict(times).items()}
+def _describe_lease(lease_config: AWSLeaseConfig) -> dict[str, str]:
+    return {name: format_duration(seconds) for name, seconds in msgspec.structs.asdict(lease_config).items()}
 
 
 _ROOT_FIELDS: Final = {
@@ -101,7 +101,7 @@ PATHS = (
             "lease_max": Duration("Maximum lease TTL, including renewals."),
         },
         describe=_describe_lease,
-        decide=_parse_lease_times,
+        decide=_parse_lease_config,
         help="Configure the lease TTLs of users.",
     ),
 )

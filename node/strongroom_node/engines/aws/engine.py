@@ -41,7 +41,7 @@ USERNAME_TEMPLATE: Final = (
     '{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s" (unix_time) (random 15) }}{{ else }}{{ printf "vault-%s-%s-%s" '
     '(printf "%s-%s" (.DisplayName) (.PolicyName) | truncate 26) (unix_time) (random 20) }}{{ end }}'
 )
-_NAME_GENERATION_FAILED: Final = re.compile(r"[^\w+=,.@-]", re.ASCII)
+_INVALID_NAME_CHARACTERS: Final = re.compile(r"[^\w+=,.@-]", re.ASCII)
 
 _ROOT_CREDENTIAL_ERRORS: Final = frozenset(
     {
@@ -200,7 +200,7 @@ def _list_endpoints(root: RootConfig, service: str) -> list[tuple[str, str]]:
 
 def normalize_name(name: str) -> str:
     """Replace the characters that AWS does not allow in a name with underscores."""
-    return _NAME_GENERATION_FAILED.sub("_", name)
+    return _INVALID_NAME_CHARACTERS.sub("_", name)
 
 
 def render_name(template: str, display_name: str, role: str, kind: str, now: float) -> str:

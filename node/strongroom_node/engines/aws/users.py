@@ -52,10 +52,13 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
         # Revoking one lease would delete the user of another.
         raise BadRequest("username_template generates the same name each time; add (random 20)")
     user = engine.generate_name(request, name, IAM)
-    times = LEASE.get(engine.view) or AWSLeaseConfig()
+    lease_config = LEASE.get(engine.view) or AWSLeaseConfig()
     created_at = engine.system.now()
     secret = Secret(
-        USER.name, ttl=times.lease, max_ttl=times.lease_max, internal={"username": user, "made_at": created_at}
+        USER.name,
+        ttl=lease_config.lease,
+        max_ttl=lease_config.lease_max,
+        internal={"username": user, "made_at": created_at},
     )
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
@@ -197,8 +200,8 @@ async def _revoke(engine: AWSSecretsEngine, request: Request) -> Response | None
 
 
 async def _renew(engine: AWSSecretsEngine, _request: Request) -> Response:
-    times = LEASE.get(engine.view) or AWSLeaseConfig()
-    return Response(secret=Secret(USER.name, ttl=times.lease, max_ttl=times.lease_max))
+    lease_config = LEASE.get(engine.view) or AWSLeaseConfig()
+    return Response(secret=Secret(USER.name, ttl=lease_config.lease, max_ttl=lease_config.lease_max))
 
 
 USER: Final = SecretType("access_keys", _revoke, renew=_renew, account_field="username")

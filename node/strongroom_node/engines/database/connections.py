@@ -289,8 +289,10 @@ def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -
         warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
     if not config.host and (unused := sorted(HOST_FIELDS.keys() & request.fields.keys())):
         warnings.append(f"{config.plugin_name} ignores {', '.join(unused)}: put these settings into connection_url")
-    foreign = ("tls_server_name", "tls_skip_verify") if config.plugin_name == registry.MONGODB else ("write_concern",)
-    warnings += [f"{config.plugin_name} ignores {name}" for name in foreign if request.get(name)]
+    inapplicable_fields = (
+        ("tls_server_name", "tls_skip_verify") if config.plugin_name == registry.MONGODB else ("write_concern",)
+    )
+    warnings += [f"{config.plugin_name} ignores {name}" for name in inapplicable_fields if request.get(name)]
     if config.host and config.ca_cert and not config.tls:
         warnings.append("ca_cert has no effect without tls=true, and the connection is not encrypted")
     if request.get("reassign_to"):
@@ -328,8 +330,8 @@ async def _verify_connection(database: Database) -> None:
     except ssl.SSLCertVerificationError as error:  # an OSError whose errno is not a system error code
         reason = f"its certificate is not trusted: {error.verify_message}"
     except OSError as error:
-        number = error.errno or 0
-        reason = os.strerror(number).lower() if number > 0 else str(error) or "the connection timed out"
+        error_number = error.errno or 0
+        reason = os.strerror(error_number).lower() if error_number > 0 else str(error) or "the connection timed out"
     else:
         await session.close()
         return

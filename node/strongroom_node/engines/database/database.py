@@ -52,7 +52,7 @@ class Database:
         self._address = address
         self._connection = connection
         self._session_lock = asyncio.Lock()
-        self._check = asyncio.Lock()  # serializes test logins, so at most two sessions are open
+        self._test_login_lock = asyncio.Lock()  # serializes test logins, so at most two sessions are open
         self._server: ServerInfo | None = None
         self._session: DatabaseSession | None = None
         self._opened_at = self._used_at = 0.0
@@ -163,7 +163,7 @@ class Database:
 
         The result does not count towards the connection's health, on which other roles depend.
         """
-        async with self._check:
+        async with self._test_login_lock:
             try:
                 session = await self.connect(account)
             except ConnectionLimitReached:

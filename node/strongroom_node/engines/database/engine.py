@@ -143,8 +143,8 @@ class DatabaseEngine(Engine):
 
     async def uses_scram_verifier(self, database: Database) -> bool:
         """Return whether the database is sent a SCRAM verifier instead of the password."""
-        is_sent = database.config.password_authentication == PLAINTEXT_AUTHENTICATION
-        return not is_sent and (await database.get_server_info()).takes_verifier
+        sends_plaintext = database.config.password_authentication == PLAINTEXT_AUTHENTICATION
+        return not sends_plaintext and (await database.get_server_info()).takes_verifier
 
     def precompute_next_password(self) -> None:
         """Generate and hash the next user's password in the background."""

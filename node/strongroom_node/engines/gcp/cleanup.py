@@ -186,7 +186,7 @@ class _CleanupRun:
             )
 
 
-def _find_users(source: StorageView | Transaction, ledger: Ledger) -> dict[str, ManagedAccount]:
+def _find_referencing_records(source: StorageView | Transaction, ledger: Ledger) -> dict[str, ManagedAccount]:
     records = {key: source.get_checked(key, ROLESETS.decode) for key in ledger.users}
     return {key: record for key, record in records.items() if record is not None and record.email == ledger.email}
 
@@ -198,14 +198,14 @@ async def clean_up(engine: GCPSecretsEngine, email: str) -> bool:
     """
     if (ledger := LEDGERS.get(engine.view, email)) is None:
         return True
-    if any(garbage := find_garbage(ledger, _find_users(engine.view, ledger))):
+    if any(garbage := find_garbage(ledger, _find_referencing_records(engine.view, ledger))):
         run = _CleanupRun(engine, ledger)
         await run.delete(garbage)
         if run.errors:
             raise run.errors[0]
     with engine.view.transaction() as tx:
         ledger = LEDGERS.get(tx, email) or ledger
-        users = _find_users(tx, ledger)  # a record may have stopped using the account in the meantime
+        users = _find_referencing_records(tx, ledger)  # a record may have stopped using the account in the meantime
         is_clean = not any(find_garbage(ledger, users))
         LEDGERS.put(tx, email, ledger, None if is_clean and not users else replace(ledger, users=tuple(users)))
         if is_clean:

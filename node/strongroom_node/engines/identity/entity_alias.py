@@ -47,11 +47,11 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     mount = engine.require_auth_mount(accessor) if accessor else None
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
-        holder = _find_current_owner(tx, alias_id, accessor, name)
+        current_owner = _find_current_owner(tx, alias_id, accessor, name)
         existing = None
-        if holder is not None:
-            existing = _find_alias(holder, alias_id) if alias_id else holder.get_alias(accessor)
-        target = _resolve_target_entity(tx, request, holder, now)
+        if current_owner is not None:
+            existing = _find_alias(current_owner, alias_id) if alias_id else current_owner.get_alias(accessor)
+        target = _resolve_target_entity(tx, request, current_owner, now)
         if existing is None:
             if mount is None:
                 raise BadRequest("invalid alias ID")
@@ -64,8 +64,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
         if request.has("custom_metadata"):
             changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
-        if holder is not None and holder.id != target.id:
-            entities.remove_alias(tx, holder, existing.id, now)
+        if current_owner is not None and current_owner.id != target.id:
+            entities.remove_alias(tx, current_owner, existing.id, now)
         entities.put_alias(tx, target, msgspec.structs.replace(existing, **changes), now)
     await tx.commit()
     return Response(data={"canonical_id": target.id, "id": existing.id})
@@ -76,13 +76,13 @@ def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str
     if not alias_id:
         return entities.get_by_alias(tx, accessor, name)
     owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
-    holder = None if owner is None else entities.get(tx, owner.decode())
-    if holder is None:
+    current_owner = None if owner is None else entities.get(tx, owner.decode())
+    if current_owner is None:
         raise BadRequest("invalid alias ID")
-    return holder
+    return current_owner
 
 
-def _resolve_target_entity(tx: Transaction, request: Request, holder: Entity | None, now: int) -> Entity:
+def _resolve_target_entity(tx: Transaction, request: Request, current_owner: Entity | None, now: int) -> Entity:
     """Return the entity to attach the alias to: the requested one, else its current owner, else a new one."""
     requested_entity_id = request.get("canonical_id") or request.get("entity_id")
     if requested_entity_id:
@@ -90,7 +90,7 @@ def _resolve_target_entity(tx: Transaction, request: Request, holder: Entity | N
         if target is None:
             raise BadRequest("invalid canonical ID")
         return target
-    return holder or entities.build_entity(tx, now)
+    return current_owner or entities.build_entity(tx, now)
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:

@@ -124,11 +124,11 @@ async def _write_group(
             if members and kind == "external":  # an empty list would remove the auth method's members
                 raise BadRequest(_EXTERNAL_MEMBERS)
             groups.change_members(tx, base.id, members[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
-        written = _require_group(tx, base.id).modify_index
+        written_index = _require_group(tx, base.id).modify_index
     await tx.commit()
     for start in range(_MEMBERSHIP_BATCH_SIZE, len(members), _MEMBERSHIP_BATCH_SIZE):
         with engine.store.view.transaction() as tx:
-            if _require_group(tx, base.id).modify_index != written:
+            if _require_group(tx, base.id).modify_index != written_index:
                 raise BadRequest("the group was modified concurrently; read it and try again")
             groups.change_members(tx, base.id, members[start : start + _MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
         await tx.commit()

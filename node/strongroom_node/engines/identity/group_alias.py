@@ -35,11 +35,11 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         raise BadRequest("missing mount_accessor")
     mount = engine.require_auth_mount(accessor) if accessor else None
     with engine.store.view.transaction() as tx:
-        holder = _find_current_owner(tx, alias_id, accessor, name)
-        target = _resolve_target_group(tx, request, holder, now)
+        current_owner = _find_current_owner(tx, alias_id, accessor, name)
+        target = _resolve_target_group(tx, request, current_owner, now)
         if target.type != "external":
             raise BadRequest("alias can't be set on an internal group")
-        alias = None if holder is None else holder.alias
+        alias = None if current_owner is None else current_owner.alias
         if alias is None:
             if mount is None:
                 raise BadRequest("invalid group alias ID")
@@ -49,8 +49,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             changes["name"] = name
         if mount is not None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
-        if holder is not None and holder.id != target.id:
-            groups.put(tx, holder, msgspec.structs.replace(holder, alias=None, updated=now))
+        if current_owner is not None and current_owner.id != target.id:
+            groups.put(tx, current_owner, msgspec.structs.replace(current_owner, alias=None, updated=now))
         after = msgspec.structs.replace(target, alias=msgspec.structs.replace(alias, **changes), updated=now)
         groups.put(tx, groups.get(tx, target.id), after)
     await tx.commit()
@@ -63,13 +63,13 @@ def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str
         owner_id = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
         return None if owner_id is None else groups.get(tx, keys.unpack_pair(owner_id)[1])
     owner = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
-    holder = None if owner is None else groups.get(tx, owner.decode())
-    if holder is None:
+    current_owner = None if owner is None else groups.get(tx, owner.decode())
+    if current_owner is None:
         raise BadRequest("invalid group alias ID")
-    return holder
+    return current_owner
 
 
-def _resolve_target_group(tx: Transaction, request: Request, holder: Group | None, now: int) -> Group:
+def _resolve_target_group(tx: Transaction, request: Request, current_owner: Group | None, now: int) -> Group:
     """Return the group to attach the alias to: the requested one, else its current owner, else a new external one."""
     requested_group_id = request.get("canonical_id")
     if requested_group_id:
@@ -77,7 +77,7 @@ def _resolve_target_group(tx: Transaction, request: Request, holder: Group | Non
         if target is None:
             raise BadRequest("invalid group ID given in 'canonical_id'")
         return target
-    return holder or groups.build_group(tx, now, "", "external")
+    return current_owner or groups.build_group(tx, now, "", "external")
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:

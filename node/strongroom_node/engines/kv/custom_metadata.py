@@ -25,9 +25,9 @@ def validate(custom: dict[str, str]) -> dict[str, str]:
     """Return the map unchanged, or raise BadRequest with every limit that it violates."""
     if len(custom) > KEYS_MAX:
         raise BadRequest(_format_errors(f"payload must contain at most {KEYS_MAX} keys, provided {len(custom)}"))
-    faults = [fault for name, value in custom.items() for fault in _list_violations(name, value)]
-    if faults:
-        raise BadRequest(_format_errors(*faults))
+    violations = [violation for name, value in custom.items() for violation in _list_violations(name, value)]
+    if violations:
+        raise BadRequest(_format_errors(*violations))
     return custom
 
 
@@ -38,19 +38,19 @@ def apply_patch(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[st
 
 
 def _list_violations(name: str, value: str) -> list[str]:
-    faults = []
+    violations = []
     if not 0 < (size := len(name.encode())) <= KEY_BYTES_MAX:
-        faults.append(f'length of key "{name}" is {size} but must be 0 < len(key) <= {KEY_BYTES_MAX}')
+        violations.append(f'length of key "{name}" is {size} but must be 0 < len(key) <= {KEY_BYTES_MAX}')
     if not 0 < (size := len(value.encode())) <= VALUE_BYTES_MAX:
-        faults.append(f'length of value for key "{name}" is {size} but must be 0 < len(value) <= {VALUE_BYTES_MAX}')
+        violations.append(f'length of value for key "{name}" is {size} but must be 0 < len(value) <= {VALUE_BYTES_MAX}')
     if not name.isprintable():
-        faults.append(f'key "{name!r}" contains unprintable characters')
+        violations.append(f'key "{name!r}" contains unprintable characters')
     if not value.isprintable():
-        faults.append(f'value for key "{name}" contains unprintable characters')
-    return faults
+        violations.append(f'value for key "{name}" contains unprintable characters')
+    return violations
 
 
-def _format_errors(*faults: str) -> str:
-    count = len(faults)
-    lines = "".join(f"\t* {_FAILED}: {fault}\n" for fault in faults)
+def _format_errors(*violations: str) -> str:
+    count = len(violations)
+    lines = "".join(f"\t* {_FAILED}: {violation}\n" for violation in violations)
     return f"{count} error{'s' if count > 1 else ''} occurred:\n{lines}\n"

@@ -41,7 +41,7 @@ def _is_borrower(request: Request, check_out: CheckOut) -> bool:
 
 
 async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | None:
-    """Lend the first available account. The check-out and its lease are one write, and need no directory."""
+    """Check out the first available account. The check-out and its lease are one write, and need no directory."""
     name = SETS.key(request)
     with engine.view.transaction() as tx:  # unlike the view, it sees the check-outs that are in flight
         library, accounts = _read_set(tx, name)
@@ -51,7 +51,7 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
     username, (token, entity_id) = account.passwords.given.username, _identify_caller(request)
     check_out = CheckOut(id=random_uuid(), token=token, entity_id=entity_id)
 
-    def lend(tx: Transaction) -> None:
+    def record_check_out(tx: Transaction) -> None:
         if ACCOUNTS.get(tx, hash_name(username)) != account:
             raise Unavailable("the account was modified concurrently")
         ACCOUNTS.put(tx, hash_name(username), account, replace(account, check_out=check_out))
@@ -59,7 +59,9 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
     ttl = min(filter(None, (request.get("ttl"), library.ttl)), default=0.0)
     internal = {"set_name": name, "service_account_name": username, "check_out": check_out.id}
     intent = engine.system.intend(request, Secret(CHECK_OUT.name, ttl=ttl, max_ttl=library.max_ttl, internal=internal))
-    return await intent.settle({"service_account_name": username, "password": account.passwords.given.password}, lend)
+    return await intent.settle(
+        {"service_account_name": username, "password": account.passwords.given.password}, record_check_out
+    )
 
 
 async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: bool) -> Response | None:

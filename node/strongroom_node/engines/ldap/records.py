@@ -134,7 +134,7 @@ class LibrarySet(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CheckOut(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One loan of an account. `id` is also in its lease, and `token` is a hash that identifies the borrower's token."""
+    """One check-out of an account. `id` is also in its lease, and `token` is a hash of the borrower's token."""
 
     id: str
     token: str

@@ -83,7 +83,7 @@ def build_ca_role(request: Request) -> Role:
     )
 
 
-def list_ca_warnings(request: Request, role: Role, allowed: ApprovedRequest) -> list[str]:
+def list_ca_warnings(request: Request, role: Role, approved: ApprovedRequest) -> list[str]:
     """Return the warnings that every request for a CA certificate can cause."""
     uri_warnings = [
         f'{field} takes domains, not URIs: "{text[:200]}" matches no name'
@@ -91,7 +91,7 @@ def list_ca_warnings(request: Request, role: Role, allowed: ApprovedRequest) -> 
         for text in request.get(field, ())
         if "/" in text or ":" in text
     ]
-    return [*allowed.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *uri_warnings[:1]]
+    return [*approved.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *uri_warnings[:1]]
 
 
 def choose_path_length(request: Request, issuer_limit: int | None = None, csr: CSR | None = None) -> int | None:
@@ -115,8 +115,8 @@ def choose_path_length(request: Request, issuer_limit: int | None = None, csr: C
 def build_ca_template(
     request: Request,
     role: Role,
-    allowed: ApprovedRequest,
-    addresses: CertificateURLs,
+    approved: ApprovedRequest,
+    urls: CertificateURLs,
     issuer_limit: int | None = None,
     csr: CSR | None = None,
 ) -> tuple[CertificateTemplate, int | None]:
@@ -125,7 +125,7 @@ def build_ca_template(
     `issuer_limit` is the issuer's path length. The subject, extensions and constraints of `csr` are copied.
     A thousand name constraints take 15 ms, so call this in a thread.
     """
-    contents = build_leaf_template(role, allowed, addresses, csr)
+    contents = build_leaf_template(role, approved, urls, csr)
     path_length = choose_path_length(request, issuer_limit, csr)
     add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
     csr_usages = (None if csr is None else decode_key_usage(csr.extensions)) or frozenset()
@@ -135,9 +135,9 @@ def build_ca_template(
     return contents, path_length
 
 
-def build_csr_template(request: Request, role: Role, allowed: ApprovedRequest) -> CertificateTemplate:
+def build_csr_template(request: Request, role: Role, approved: ApprovedRequest) -> CertificateTemplate:
     """Build the subject and the requested extensions of an intermediate's CSR. Raises BadRequest."""
-    contents = build_leaf_template(role, allowed, CertificateURLs())
+    contents = build_leaf_template(role, approved, CertificateURLs())
     path_length = choose_path_length(request)
     if path_length is not None or request.get("add_basic_constraints", False):
         add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))

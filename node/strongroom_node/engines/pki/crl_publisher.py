@@ -194,13 +194,13 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
             await asyncio.sleep(0)
     incremental_signer.update(frame.after)
     signature = await engine.run(revocation_signer.signer.private, incremental_signer.sign)
-    start, end = encode_crl_envelope(frame, length, signature)
+    header, trailer = encode_crl_envelope(frame, length, signature)
     head = CRLHead(
         number=number,
         this_update=now,
         next_update=next_update,
-        header=start,
-        trailer=end,
+        header=header,
+        trailer=trailer,
         parts=parts,
         is_disabled=config.disable,
     )

@@ -32,7 +32,9 @@ class SigningIssuer(msgspec.Struct, frozen=True):
     issuer: LoadedIssuer
     signer: CASigner
     signature_options: list[LoadedIssuer] = msgspec.field(name="way")
+    """The issuer's CA chain, from the issuer itself to its root."""
     addresses: CertificateURLs
+    """The AIA, CRL and OCSP URLs, with their templates expanded."""
     now: int
 
 
@@ -40,8 +42,8 @@ def resolve_signing_issuer(engine: PKIEngine, reference: str) -> SigningIssuer:
     """Resolve an issuer reference for signing. Raise BadRequest if it is unknown or cannot issue certificates."""
     name = engine.find_issuer(reference)
     issuer = engine.get_issuer(name)
-    signer, addresses = engine.get_signer(name, issuer, ISSUING), resolve_issuer_urls(engine, name, issuer)
-    return SigningIssuer(name, issuer, signer, engine.get_chain(issuer), addresses, engine.now())
+    signer, urls = engine.get_signer(name, issuer, ISSUING), resolve_issuer_urls(engine, name, issuer)
+    return SigningIssuer(name, issuer, signer, engine.get_chain(issuer), urls, engine.now())
 
 
 async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "default") -> SigningIssuer:
@@ -74,7 +76,7 @@ async def evaluate_role(
 def sign_certificate(
     signing_issuer: SigningIssuer,
     role: Role,
-    allowed: ApprovedRequest,
+    approved: ApprovedRequest,
     key: bytes,
     names: tuple[str, str],
     verbatim: CSR | None = None,
@@ -86,7 +88,7 @@ def sign_certificate(
 
     `names` holds the names of the role and the requester. `verbatim` is a CSR whose subject and extensions are copied.
     """
-    contents = build_leaf_template(role, allowed, signing_issuer.addresses, verbatim)
+    contents = build_leaf_template(role, approved, signing_issuer.addresses, verbatim)
     yield
     options = RSASignatureOptions(role.signature_bits, role.use_pss)
     issued = yield from signing_issuer.signer.sign_certificate(
@@ -95,7 +97,7 @@ def sign_certificate(
     if role.no_store:
         return issued, None
     index_names = (
-        normalize_index_names(allowed.hosts, allowed.addresses)
+        normalize_index_names(approved.hosts, approved.addresses)
         if verbatim is None
         else extract_indexed_names(ParsedCertificate(issued.der))
     )

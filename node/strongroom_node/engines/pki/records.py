@@ -142,6 +142,7 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     leaf_not_after_behavior: str = "err"
     revocation_signature_algorithm: str = ""
     addresses: CertificateURLs | None = None
+    """The issuer's own AIA, CRL and OCSP URLs, which override the mount's."""
     revoked: int = 0
 
     @property
@@ -197,6 +198,7 @@ class DeltaCRL(msgspec.Struct, frozen=True, kw_only=True):
     this_update: int = msgspec.field(name="made")
     next_update: int = msgspec.field(name="ends")
     list: bytes
+    """The CRL in DER."""
 
 
 class CRLConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -82,9 +82,11 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     other_sans: tuple[str, ...] = msgspec.field(name="others", default=())
     """As `<oid>;UTF8:<value>`."""
     addresses: tuple[str, ...] = ()
+    """IP SANs."""
     uris: tuple[str, ...] = ()
     user_ids: tuple[str, ...] = ()
     times: ValidityRequest = _DEFAULT_VALIDITY
+    """The requested validity period."""
     key: KeySpec | None = None
     exclude_common_name: bool = False
     source: str = "the API"
@@ -128,18 +130,18 @@ def evaluate_request(
         violations += _find_other_san_violations(role, request.other_sans)
         violations += _find_ip_san_violations(role, candidate.addresses, request.source)
         violations += _find_uri_san_violations(role, request)
-    times = NO_VALIDITY
+    validity = NO_VALIDITY
     try:
-        times = compute_validity(role, request.times, limits, now)
+        validity = compute_validity(role, request.times, limits, now)
     except IssuanceRejected as error:
         violations.append(error.violation)
     violations += _find_user_id_violations(role, request.user_ids)
-    violations += _find_fixed_limit_violations(request, candidate, times)
+    violations += _find_fixed_limit_violations(request, candidate, validity)
     if violations:
         return tuple(violations)
     other_sans = tuple(map(parse_other_san, request.other_sans))
     return msgspec.structs.replace(
-        candidate, other_sans=other_sans, lifetime=times, warnings=(*times.warnings, *warnings)
+        candidate, other_sans=other_sans, lifetime=validity, warnings=(*validity.warnings, *warnings)
     )
 
 
@@ -475,15 +477,15 @@ def _find_user_id_violations(role: Role, user_ids: tuple[str, ...]) -> Iterator[
 
 
 def _find_fixed_limit_violations(
-    request: CertificateRequest, candidate: ApprovedRequest, times: ValidityPeriod
+    request: CertificateRequest, candidate: ApprovedRequest, validity: ValidityPeriod
 ) -> Iterator[RuleViolation]:
     """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
-    if times.not_before >= times.not_after:
-        relation = "equal to" if times.not_before == times.not_after else "later than"
+    if validity.not_before >= validity.not_after:
+        relation = "equal to" if validity.not_before == validity.not_after else "later than"
         yield RuleViolation(
-            f"The certificate's Not Before ({format_timestamp(times.not_before)}) is {relation} "
+            f"The certificate's Not Before ({format_timestamp(validity.not_before)}) is {relation} "
             "the certificate's Not After "
-            f"({format_timestamp(times.not_after)})",
+            f"({format_timestamp(validity.not_after)})",
             "not_before: it must be earlier than not_after",
         )
     names = (*candidate.hosts, *candidate.emails, *candidate.addresses, *candidate.uris)

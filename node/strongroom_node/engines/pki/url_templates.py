@@ -28,12 +28,12 @@ def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
     return _TEMPLATE.sub(resolve_placeholder, text)
 
 
-def expand_urls(addresses: CertificateURLs, issuer: str, cluster: ClusterURLs) -> CertificateURLs:
+def expand_urls(urls: CertificateURLs, issuer: str, cluster: ClusterURLs) -> CertificateURLs:
     """Return the URLs with their templates expanded, as they appear in certificates. Raises BadRequest."""
-    if not addresses.enable_templating:
-        return addresses
+    if not urls.enable_templating:
+        return urls
     lists: dict[str, Any] = {
-        name: tuple(expand_url(url, issuer, cluster) for url in getattr(addresses, name)) for name in URL_LIST_NAMES
+        name: tuple(expand_url(url, issuer, cluster) for url in getattr(urls, name)) for name in URL_LIST_NAMES
     }
     return CertificateURLs(**lists)
 

@@ -39,8 +39,8 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     display_name = "" if request.auth is None else request.auth.display_name
     user = generate_username(connection.username_template, display_name, name, engine.system.now())
     password = engine.system.generate_password(connection.password_policy)
-    times = LEASE.get(engine.view) or RabbitMQLeaseConfig()
-    secret = Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl, internal={"username": user})
+    lease_config = LEASE.get(engine.view) or RabbitMQLeaseConfig()
+    secret = Secret(USER.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"username": user})
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
@@ -80,8 +80,8 @@ async def _revoke_lease(engine: RabbitMQEngine, request: Request) -> Response | 
 
 
 async def _renew_lease(engine: RabbitMQEngine, _request: Request) -> Response:
-    times = LEASE.get(engine.view) or RabbitMQLeaseConfig()
-    return Response(secret=Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl))
+    lease_config = LEASE.get(engine.view) or RabbitMQLeaseConfig()
+    return Response(secret=Secret(USER.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl))
 
 
 USER: Final = SecretType("creds", _revoke_lease, renew=_renew_lease, account_field="username")

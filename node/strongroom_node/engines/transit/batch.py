@@ -131,15 +131,17 @@ async def run_batch(
     results: list[Result] = []
     failed = 0
     for start in range(0, len(items), size):
-        part = items[start : start + size]
+        slice_items = items[start : start + size]
         if is_off_loop:
-            prepared = _prepare_items(prepare, part)
-            slice_results, errors = await engine.system.run_blocking(_run_slice, part, prepared, process, build_error)
+            prepared = _prepare_items(prepare, slice_items)
+            slice_results, errors = await engine.system.run_blocking(
+                _run_slice, slice_items, prepared, process, build_error
+            )
         else:
             if time.perf_counter() > yield_at:
                 await asyncio.sleep(0)
                 yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
-            slice_results, errors = _run_slice(part, map(prepare, part), process, build_error)
+            slice_results, errors = _run_slice(slice_items, map(prepare, slice_items), process, build_error)
         results += slice_results
         failed += errors
     return results, failed

@@ -17,7 +17,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 CACHE_SIZE_MIN: Final = 10
-_FIRST_IS_ONE: Final = "transit key numbering starts at 1; forcing minimum to 1"
+_MIN_VERSION_WARNING: Final = "transit key numbering starts at 1; forcing minimum to 1"
 
 
 async def configure(engine: TransitEngine, request: Request) -> Response | None:
@@ -49,7 +49,7 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
     await tx.commit()
     response = Response(data=describe_key(engine, name, after))
     if is_forced:
-        response.warn(_FIRST_IS_ONE)
+        response.warn(_MIN_VERSION_WARNING)
     return response
 
 

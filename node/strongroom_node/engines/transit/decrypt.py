@@ -141,7 +141,7 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
         items,
         partial(_parse_ciphertext_and_find_version, cache(partial(_get_decryption_version, engine, key)), key),
         _decrypt_item,
-        lambda batch_item: {"plaintext": "", "error": batch_item},
+        lambda message: {"plaintext": "", "error": message},
         is_slow=is_slow,
     )
     return build_batch_response_with_status(request, results, failed)

@@ -22,12 +22,12 @@ _ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one 
 
 def _sync_key_change(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
     """Update a key's entry in the rotation index, and delete its versions if the key is deleted."""
-    due, will_be_due = (0 if key is None else key.compute_next_rotation() for key in (before, after))
-    if due != will_be_due:
-        if due:
-            tx.delete(build_due_path(due, name))
-        if will_be_due:
-            tx.put(build_due_path(will_be_due, name), b"")
+    old_due, new_due = (0 if key is None else key.compute_next_rotation() for key in (before, after))
+    if old_due != new_due:
+        if old_due:
+            tx.delete(build_due_path(old_due, name))
+        if new_due:
+            tx.put(build_due_path(new_due, name), b"")
     if before is not None and after is None:
         delete_versions(tx, before, range(before.first_version, before.latest_version + 1))
 

@@ -59,18 +59,18 @@ _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMB
 _VAULT_HMAC_NUMBER: Final = 11
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
-_NUMBERS: Final = ("ec_x", "ec_y", "ec_d", "rsa_key", "rsa_public_key")
-_NOTHING: Final[dict[str, Any]] = {
+_KEY_COMPONENT_FIELDS: Final = ("ec_x", "ec_y", "ec_d", "rsa_key", "rsa_public_key")
+_EMPTY_VERSION: Final[dict[str, Any]] = {
     "key": None,
     "hmac_key": None,
     "time": _NEVER,
-    **dict.fromkeys(_NUMBERS),
+    **dict.fromkeys(_KEY_COMPONENT_FIELDS),
     "public_key": "",
     "convergent_version": 0,
     "creation_time": 0,
     "certificate_chain": None,
 }
-VERSION_FIELDS: Final = frozenset(_NOTHING)
+VERSION_FIELDS: Final = frozenset(_EMPTY_VERSION)
 POLICY_FIELDS: Final = frozenset(
     {"name", "type", "key_size", "keys", "derived", "kdf", "convergent_encryption", "convergent_version"}
     | {"latest_version", "min_decryption_version", "min_encryption_version", "min_available_version"}
@@ -81,7 +81,7 @@ POLICY_FIELDS: Final = frozenset(
 _UNREADABLE: Final = (*UNREADABLE, LookupError, AttributeError, ArithmeticError, RecursionError)
 """Errors raised by a malformed document or by invalid key components."""
 
-_CONVERGENT: Final = 3
+_CONVERGENT_VERSION: Final = 3
 """The only supported convergent encryption version. The key's own field is then -1: each version has its own."""
 
 
@@ -120,7 +120,7 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
         "soft_deleted": key.soft_deleted,
     }
     # The archive is indexed by version number and starts at 0 until the first trim.
-    archive = entries if key.available else [_NOTHING, *entries]
+    archive = entries if key.available else [_EMPTY_VERSION, *entries]
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
 
 
@@ -143,11 +143,11 @@ def _encode_stamp(stamp: BackupStamp | None) -> dict[str, Any] | None:
 def _encode_version(key: TransitKey, number: int, stored: VersionRecord) -> dict[str, Any]:
     created = key.get_creation_time(number)
     entry = {
-        **_NOTHING,
+        **_EMPTY_VERSION,
         "hmac_key": encode_base64(stored.mac),
         "time": format_micros(created),
         "creation_time": created // MICROSECONDS,
-        "convergent_version": _CONVERGENT if key.convergent else 0,
+        "convergent_version": _CONVERGENT_VERSION if key.convergent else 0,
         "public_key": format_public_key(stored),
         "certificate_chain": [encode_base64(der) for der in stored.chain] or None,
     }
@@ -232,16 +232,16 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         backed_up=_parse_backup_stamp(policy.get("backup_info")),
         restored=_parse_backup_stamp(policy.get("restore_info")),
     )
-    minimums = {
+    settings = {
         "min_decryption": _require_int(policy.get("min_decryption_version", 1)),
         "min_encryption": _require_int(policy.get("min_encryption_version", 0)),
         "exportable": _read_bool(policy, "exportable"),
         "plaintext_backup": _read_bool(policy, "allow_plaintext_backup"),
     }
-    if minimums["min_decryption"] < 1:
+    if settings["min_decryption"] < 1:
         raise BadRequest("the backup's minimum decryption version is less than 1")
     name = policy.get("name")
-    return name if isinstance(name, str) else "", record.apply_settings(key, minimums), stored
+    return name if isinstance(name, str) else "", record.apply_settings(key, settings), stored
 
 
 def _read_type(policy: dict[str, Any]) -> KeyType:
@@ -279,7 +279,7 @@ def _check_derivation(
         raise BadRequest("the backup enables convergent encryption for a key that does not support it")
     if _KDFS[_require_int(policy.get("kdf", 0))] != HKDF:
         raise BadRequest("the backup's convergent encryption has a key derivation that is too short for it")
-    if any(_require_int(entry.get("convergent_version", 0)) != _CONVERGENT for entry in entries):
+    if any(_require_int(entry.get("convergent_version", 0)) != _CONVERGENT_VERSION for entry in entries):
         raise BadRequest("the backup's convergent encryption is of an older version, which is not supported")
 
 

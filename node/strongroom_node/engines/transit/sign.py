@@ -117,7 +117,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
         items,
         prepare,
         run_job,
-        lambda batch_item: {"key_version": 0, "error": batch_item},
+        lambda message: {"key_version": 0, "error": message},
         is_slow=is_slow,
     )
     for result in results:
@@ -176,7 +176,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
             items,
             prepare,
             run_job,
-            lambda batch_item: {"valid": False, "error": batch_item},
+            lambda message: {"valid": False, "error": message},
             is_slow=key.kind.is_slow,
         )
         return build_batch_response(results)

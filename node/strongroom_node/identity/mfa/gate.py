@@ -55,7 +55,7 @@ class MFAValidator:
     """Validator of second factors. Used passcodes and failed attempts are recorded in the store."""
 
     def __init__(self, store: MFAStore, environment: ServiceEnvironment) -> None:
-        """Use `outside` to call external MFA services."""
+        """Use `environment` to call external MFA services."""
         self._store = store
         self._environment = environment
 
@@ -118,14 +118,14 @@ class MFAValidator:
             if secret is None:
                 raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
             _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
-            used = max(secret.find_periods(passcode, now), default=-1)
-            is_fresh = used > attempts.used
+            time_step = max(secret.find_periods(passcode, now), default=-1)
+            is_fresh = time_step > attempts.used
             tx.put(
                 records.ATTEMPTS + path,
-                records.encode(MFAAttempts(used=used) if is_fresh else _add_failures(attempts, now)),
+                records.encode(MFAAttempts(used=time_step) if is_fresh else _add_failures(attempts, now)),
             )
         await tx.commit()
-        if used < 0:
+        if time_step < 0:
             raise FactorRejected("MFA credentials not supplied or incorrect")
         if not is_fresh:
             raise FactorRejected(f"code already used; new code is available in {secret.period} seconds")
@@ -171,9 +171,9 @@ def _add_failures(attempts: MFAAttempts, now: float, count: int = 1) -> MFAAttem
 
 
 def _enforce_backoff(attempts: MFAAttempts, allowed: int, first_delay: float, now: float) -> None:
-    left = compute_remaining_backoff(attempts, allowed, first_delay, now)
-    if left > 0:
+    remaining_seconds = compute_remaining_backoff(attempts, allowed, first_delay, now)
+    if remaining_seconds > 0:
         raise FactorRejected(
             f"maximum MFA validation attempts {attempts.failures + 1} exceeded the allowed attempts {allowed}. "
-            f"Please try again in {math.ceil(left)} seconds"
+            f"Please try again in {math.ceil(remaining_seconds)} seconds"
         )

@@ -84,10 +84,10 @@ class PendingLogins:
             changes=changes,
         )
         with self._view.transaction() as tx:
-            for due in tx.walk(records.DUE, limit=_EXPIRED_DELETIONS_MAX):
-                if int(due.partition("/")[0], 16) <= now * _MILLISECONDS:
-                    tx.delete(records.DUE + due)
-                    tx.delete(records.LOGIN + due.partition("/")[2])
+            for expiry_key in tx.walk(records.DUE, limit=_EXPIRED_DELETIONS_MAX):
+                if int(expiry_key.partition("/")[0], 16) <= now * _MILLISECONDS:
+                    tx.delete(records.DUE + expiry_key)
+                    tx.delete(records.LOGIN + expiry_key.partition("/")[2])
             tx.put(records.LOGIN + request_id, _encode(pending))
             tx.put(_build_expiry_key(request_id, pending), b"")
         await tx.commit()

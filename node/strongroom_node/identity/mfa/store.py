@@ -42,12 +42,14 @@ class MFAStore:
         Raises BadRequest if no method of this type has the ID, or if another method has the name.
         """
         with self.view.transaction() as tx:
-            namesake = next((method for method in self._read_methods(tx) if name and method.name == name), None)
-            existing = self._read_method(tx, method_id) if method_id else namesake
+            same_name_method = next((method for method in self._read_methods(tx) if name and method.name == name), None)
+            existing = self._read_method(tx, method_id) if method_id else same_name_method
             if method_id and (existing is None or existing.type != records.get_method_type(settings)):
                 raise BadRequest(f'no MFA method of this type has the ID "{method_id[:64]}"')
-            if namesake is not None and (
-                existing is None or existing.id != namesake.id or existing.type != records.get_method_type(settings)
+            if same_name_method is not None and (
+                existing is None
+                or existing.id != same_name_method.id
+                or existing.type != records.get_method_type(settings)
             ):
                 raise BadRequest("another MFA method has this name")
             updated = MFAMethod(
@@ -102,7 +104,7 @@ class MFAStore:
         return list(self.iter_enforcements())
 
     def iter_enforcements(self) -> Iterator[Enforcement]:
-        """Yield all enforcements, sorted by name, and read each only when its turn comes."""
+        """Yield all enforcements, sorted by name, reading each one lazily."""
         return self._iter_records(records.ENFORCEMENT, records.decode_enforcement)
 
     async def put_enforcement(self, name: str, decide: Callable[[Enforcement], Enforcement]) -> None:

@@ -60,16 +60,16 @@ def read_settings(stanza: SealStanza) -> AWSKMSSettings:
 
 def parse_arn_account(key: str) -> str:
     """Return the account of an ARN such as `arn:aws:kms:eu-west-1:111122223333:key/...`; "" for a key ID or alias."""
-    parts = key.split(":")
-    return parts[4] if len(parts) > 5 and parts[0] == "arn" else ""
+    components = key.split(":")
+    return components[4] if len(components) > 5 and components[0] == "arn" else ""
 
 
 def replace_arn_region(key: str, region: str) -> str:
     """Return a key's ARN in a region. Each replica of a multi-Region key has its own ARN."""
-    parts = key.split(":")
-    if len(parts) == 6 and parts[5].startswith("key/mrk-"):
-        parts[3] = region
-    return ":".join(parts)
+    components = key.split(":")
+    if len(components) == 6 and components[5].startswith("key/mrk-"):
+        components[3] = region
+    return ":".join(components)
 
 
 def is_same_key(first: str, second: str) -> bool:
@@ -79,8 +79,8 @@ def is_same_key(first: str, second: str) -> bool:
 
 def _check_endpoint(stanza: SealStanza, endpoint: str) -> None:
     try:
-        parts = urlsplit(endpoint)
+        components = urlsplit(endpoint)
     except ValueError:
-        parts = urlsplit("")
-    if parts.scheme not in ("http", "https") or not parts.hostname:
+        components = urlsplit("")
+    if components.scheme not in ("http", "https") or not components.hostname:
         raise stanza.build_error("endpoint must be a URL that begins with https:// or http://")

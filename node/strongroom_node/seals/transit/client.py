@@ -95,8 +95,8 @@ class TransitClient:
             if response is None:
                 raise SealUnavailable("the response is not a valid transit response")
             return response
-        words = "" if response is None else self._format_errors(response.errors or [])
-        message = f"the server returned {status}{words}"
+        details = "" if response is None else self._format_errors(response.errors or [])
+        message = f"the server returned {status}{details}"
         match status:
             case 400:
                 raise TransitRequestRejected(message)

@@ -43,14 +43,14 @@ class TransitTokenRenewer:
 
     async def run(self) -> None:
         """Renew the token until the task is canceled or renewal is no longer possible."""
-        is_late = was_renewed = False
+        is_retrying = was_renewed = False
         while True:
             try:
                 response = await self._client.post("auth/token/renew-self", {})
             except SealUnavailable as error:
-                if not is_late:
+                if not is_retrying:
                     log.warning("seal token renewal failed; retrying", reason=str(error))
-                is_late = True
+                is_retrying = True
                 await self._sleep(RETRY_SECONDS)
                 continue
             except (SealRefused, TransitRequestRejected) as error:
@@ -65,9 +65,9 @@ class TransitTokenRenewer:
                 if lease > 0:
                     log.warning("seal token is not renewable and will expire", ttl_seconds=lease)
                 return
-            if is_late:
+            if is_retrying:
                 log.info("seal token renewed")
-            is_late, was_renewed = False, True
+            is_retrying, was_renewed = False, True
             await self._sleep(seconds)
 
 

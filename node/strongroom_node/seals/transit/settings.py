@@ -58,15 +58,15 @@ def read_settings(stanza: SealStanza) -> TransitSettings:
 def _parse_address(stanza: SealStanza) -> str:
     address = stanza.require_string("address").rstrip("/")
     try:
-        parts = urlsplit(address)
-        is_valid = bool(parts.hostname) and (parts.port is None or parts.port > 0)
+        url_parts = urlsplit(address)
+        is_valid = bool(url_parts.hostname) and (url_parts.port is None or url_parts.port > 0)
     except ValueError:
         raise stanza.build_error("address is not a URL") from None
-    if parts.scheme not in ("http", "https") or not is_valid:
+    if url_parts.scheme not in ("http", "https") or not is_valid:
         raise stanza.build_error("address must be a URL that begins with https:// or http://")
-    if parts.username is not None or parts.query or parts.fragment:
+    if url_parts.username is not None or url_parts.query or url_parts.fragment:
         raise stanza.build_error("address must be a scheme, a host and a port")
-    return f"{parts.scheme}://{parts.netloc}{parts.path}"
+    return f"{url_parts.scheme}://{url_parts.netloc}{url_parts.path}"
 
 
 def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:

@@ -33,7 +33,7 @@ class ExternalDatabase:
         self._open_plugin = open_plugin
         self._connection = connection
         self._channel: PluginChannel | None = None
-        self._opening = asyncio.Lock()
+        self._channel_lock = asyncio.Lock()
         self._calls_in_flight = 0
         self._is_closed = False
         self._has_failed = False
@@ -79,7 +79,7 @@ class ExternalDatabase:
         only the failed login shows that revocations must wait instead of using up their attempts.
         """
         with self._connection().track_waiting():
-            async with self._opening:
+            async with self._channel_lock:
                 is_suspect = self._has_failed and self._calls_in_flight == 1
                 if self._channel is not None and self._channel.is_alive and not is_suspect:
                     return self._channel

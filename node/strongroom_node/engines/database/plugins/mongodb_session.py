@@ -158,9 +158,9 @@ class MongoDBSession:
             reply = await self._execute(self._database, {"usersInfo": 1, "filter": condition})
         return list(reply["users"])
 
-    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Return the users whose marks start with `begin`, with their marks."""
-        users = await self._find_users({f"customData.{MARK_FIELD}": {"$regex": f"^{re.escape(begin)}"}})
+    async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+        """Return the users whose marks start with `mark_prefix`, with their marks."""
+        users = await self._find_users({f"customData.{MARK_FIELD}": {"$regex": f"^{re.escape(mark_prefix)}"}})
         return dict(sorted((user["user"], _read_mark(user)) for user in users)[:limit])
 
     async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:  # noqa: ARG002

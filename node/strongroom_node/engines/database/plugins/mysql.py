@@ -151,24 +151,24 @@ class MySQLSession:
         A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
         """
         removals = [removal for removal in removals if not removal.mark]
-        default = [removal.change.username for removal in removals if not removal.change.statements]
+        default_usernames = [removal.change.username for removal in removals if not removal.change.statements]
         for removal in removals:
             with _translate_errors():
-                is_due = (
+                has_custom_removal = (
                     removal.change.statements
                     and await self._query_accounts(_quote_string(removal.change.username)) != []
                 )
-            if is_due:
+            if has_custom_removal:
                 try:
                     await self._run(removal.change, removal.change.statements)
                 except StatementRejected:
                     await self._lock_out([removal.change.username])
                     raise
-        if default:
+        if default_usernames:
             try:
-                await self._drop_users(default)
+                await self._drop_users(default_usernames)
             except StatementRejected:
-                await self._lock_out(default)  # MySQL does not drop the definer of a view or routine
+                await self._lock_out(default_usernames)  # MySQL does not drop the definer of a view or routine
                 raise
         if usernames := [removal.change.username for removal in removals if removal.ends_sessions]:
             await self._terminate_sessions(usernames)

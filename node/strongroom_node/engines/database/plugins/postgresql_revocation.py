@@ -48,7 +48,7 @@ class Transactions(Protocol):
 
 
 class UserRevocation:
-    """Revokes a batch of users. A failure for one user does not spare the others."""
+    """Revokes a batch of users. A failure for one user does not stop the revocation of the others."""
 
     def __init__(self, session: Transactions, removals: Sequence[UserRemoval]) -> None:
         """Prepare to revoke the users of `removals`, ignoring the operator's statements."""
@@ -85,14 +85,18 @@ class UserRevocation:
             users = await self._load_users()
         # A session keeps the role that it chose with SET ROLE, even after its user is dropped. A user that cannot log
         # in may have lost its memberships in an earlier attempt.
-        unsafe = {user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in}
-        unsafe |= {user.oid for user in users if user.has_dependents or not user.has_no_login_or_privileges}
-        unsafe |= {user.oid for user in users if terminate_all_sessions or self._removals[user.name].ends_sessions}
+        oids_to_terminate = {
+            user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in
+        }
+        oids_to_terminate |= {user.oid for user in users if user.has_dependents or not user.has_no_login_or_privileges}
+        oids_to_terminate |= {
+            user.oid for user in users if terminate_all_sessions or self._removals[user.name].ends_sessions
+        }
         # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
-        if other_oids := [user.oid for user in users if user.oid not in unsafe]:
-            unsafe |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, other_oids)}
-        if unsafe:
-            await self._terminate_sessions([user for user in users if user.oid in unsafe])
+        if other_oids := [user.oid for user in users if user.oid not in oids_to_terminate]:
+            oids_to_terminate |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, other_oids)}
+        if oids_to_terminate:
+            await self._terminate_sessions([user for user in users if user.oid in oids_to_terminate])
             users = await self._load_users()  # DROP OWNED would destroy what a session created just before it exited
         return users, error
 

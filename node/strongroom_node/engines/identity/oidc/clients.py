@@ -39,9 +39,9 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
 def _update_client(before: OIDCClient | None, request: Request) -> OIDCClient:
     """Return the client updated with the request's fields. Raise BadRequest for an invalid or immutable value."""
     client = before or _create_client(request.get("client_type"), request.get("key"))
-    for fixed in ("client_type", "key"):
-        if request.fields.get(fixed, getattr(client, fixed)) != getattr(client, fixed):
-            raise BadRequest(f"{fixed} modification is not allowed")
+    for immutable_field in ("client_type", "key"):
+        if request.fields.get(immutable_field, getattr(client, immutable_field)) != getattr(client, immutable_field):
+            raise BadRequest(f"{immutable_field} modification is not allowed")
     ttls = {name: int(request.fields[name]) for name in ("id_token_ttl", "access_token_ttl") if request.has(name)}
     return apply_request_fields(client, request, **ttls)
 

@@ -60,7 +60,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     claims = _build_claims(engine, grant, client, now)
     key = keyring.require_named_key(engine, client.key)
     with engine.store.oidc.transaction() as tx:
-        access = grants.issue_grant(tx, ACCESS, grant, now + client.access_token_ttl)
+        access_token = grants.issue_grant(tx, ACCESS, grant, now + client.access_token_ttl)
     await tx.commit()
     algorithm = key.record.algorithm
     claims |= {
@@ -69,7 +69,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
         "iat": now,
         "exp": now + client.id_token_ttl,
         "namespace": engine.system.namespace.id,
-        "at_hash": encode_base64url(compute_half_hash(access, algorithm)),
+        "at_hash": encode_base64url(compute_half_hash(access_token, algorithm)),
         "c_hash": encode_base64url(compute_half_hash(request.get("code"), algorithm)),
     }
     if grant.nonce:
@@ -79,7 +79,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     id_token = await keyring.sign(engine, key, claims)
     token_response = {
         "token_type": "Bearer",
-        "access_token": access,
+        "access_token": access_token,
         "id_token": id_token,
         "expires_in": client.access_token_ttl,
     }

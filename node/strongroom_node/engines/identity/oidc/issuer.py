@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.sdk.errors import BadRequest
 
-ISSUER_SET: Final = (
+EXPLICIT_ISSUER_WARNING: Final = (
     'If "issuer" is set explicitly, all tokens must be validated against that address. Setting issuer to "" will '
     "restore the default behavior of using the cluster's api_addr as the issuer."
 )
@@ -25,11 +25,11 @@ def validate_issuer_url(text: str) -> str:
     if not text:
         return ""
     try:
-        parts = urlsplit(text)
-        is_valid = bool(parts.hostname) and parts.scheme in {"http", "https"} and (parts.port or 1) > 0
+        url_parts = urlsplit(text)
+        is_valid = bool(url_parts.hostname) and url_parts.scheme in {"http", "https"} and (url_parts.port or 1) > 0
     except ValueError:
         is_valid = False
-    if not is_valid or text.lower() != f"{parts.scheme}://{parts.netloc}".lower() or "@" in parts.netloc:
+    if not is_valid or text.lower() != f"{url_parts.scheme}://{url_parts.netloc}".lower() or "@" in url_parts.netloc:
         raise BadRequest(
             "invalid issuer, which must include only a scheme, host, and optional port (e.g. https://example.com:8200)"
         )

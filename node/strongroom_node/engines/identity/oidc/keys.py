@@ -19,7 +19,7 @@ from strongroom_node.sdk.response import Response
 
 _SETTINGS: Final = ("algorithm", "allowed_client_ids", "rotation_period", "verification_ttl")
 ROTATION_SECONDS_MIN: Final = 60
-VERIFICATIONS_MAX: Final = 10
+VERIFICATION_PERIODS_MAX: Final = 10
 """Maximum `verification_ttl` in rotation periods, which bounds the number of published retired keys."""
 
 _DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
@@ -44,8 +44,8 @@ def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, An
         raise BadRequest(f'unknown signing algorithm "{new_settings["algorithm"][:32]}"')
     if new_settings["rotation_period"] < ROTATION_SECONDS_MIN:
         raise BadRequest("rotation_period must be at least one minute")
-    if new_settings["verification_ttl"] > VERIFICATIONS_MAX * new_settings["rotation_period"]:
-        raise BadRequest(f"verification_ttl cannot be longer than {VERIFICATIONS_MAX}x rotation_period")
+    if new_settings["verification_ttl"] > VERIFICATION_PERIODS_MAX * new_settings["rotation_period"]:
+        raise BadRequest(f"verification_ttl cannot be longer than {VERIFICATION_PERIODS_MAX}x rotation_period")
     return new_settings
 
 

@@ -8,7 +8,11 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
-from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, resolve_issuer_url, validate_issuer_url
+from strongroom_node.engines.identity.oidc.issuer import (
+    EXPLICIT_ISSUER_WARNING,
+    resolve_issuer_url,
+    validate_issuer_url,
+)
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.records import ANY, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
@@ -44,7 +48,10 @@ def _update_provider(before: OIDCProvider | None, request: Request) -> OIDCProvi
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a provider, or update the provided fields."""
     after = await PROVIDERS.change(engine, request, _update_provider)
-    warnings = [*([ISSUER_SET] if request.get("issuer") else []), *_warn_of_duplicate_claims(engine, after)]
+    warnings = [
+        *([EXPLICIT_ISSUER_WARNING] if request.get("issuer") else []),
+        *_warn_of_duplicate_claims(engine, after),
+    ]
     return Response(warnings=warnings) if warnings else None
 
 
@@ -100,12 +107,12 @@ async def read_discovery_document(engine: IdentityEngine, request: Request) -> R
     """Return a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
     name, provider = _require_provider(engine, request)
     issuer_url = build_issuer_url(engine, name, provider)
-    page = issuer_url.replace("/v1/", "/ui/vault/", 1)
+    ui_url = issuer_url.replace("/v1/", "/ui/vault/", 1)
     return build_plain_response(
         {
             "issuer": issuer_url,
             "jwks_uri": f"{issuer_url}/.well-known/keys",
-            "authorization_endpoint": f"{page}/authorize",
+            "authorization_endpoint": f"{ui_url}/authorize",
             "token_endpoint": f"{issuer_url}/token",
             "userinfo_endpoint": f"{issuer_url}/userinfo",
             "request_parameter_supported": False,
@@ -126,9 +133,9 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
     """Return the JWKS with the public keys of all clients that may use a provider."""
     _, provider = _require_provider(engine, request)
     clients = await CLIENTS.load_all(engine.store.oidc)
-    used = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
+    key_names = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
     now = keyring.get_unix_time(engine)
-    keys = (keyring.find_named_key(engine, name) for name in sorted(used))  # one may be deleted between slices
+    keys = (keyring.find_named_key(engine, name) for name in sorted(key_names))  # one may be deleted between slices
     return build_plain_response(
         {"keys": [public for key in keys if key is not None for public in key.iter_public_keys(now)]}
     )

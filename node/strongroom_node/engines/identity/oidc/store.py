@@ -36,8 +36,8 @@ def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: 
     if after is None:
         if name == DEFAULT:
             raise BadRequest(f'deletion of key "{name}" not allowed')
-        for kind, users in find_key_references(tx, name).items():
-            _require_unreferenced("key", name, kind, users)
+        for kind, referrers in find_key_references(tx, name).items():
+            _require_unreferenced("key", name, kind, referrers)
     elif before is not None and after.verification_ttl < before.verification_ttl:
         for kind, ttls in find_key_references(tx, name).items():
             if any(ttl > after.verification_ttl for ttl in ttls.values()):
@@ -60,17 +60,15 @@ def find_key_references(tx: Transaction, name: str) -> dict[str, dict[str, int]]
     roles, clients = ROLES.all(tx), CLIENTS.all(tx)
     return {
         "roles": {role: role_record.ttl for role, role_record in roles.items() if role_record.key == name},
-        "clients": {
-            client: role_record.id_token_ttl for client, role_record in clients.items() if role_record.key == name
-        },
+        "clients": {client_name: client.id_token_ttl for client_name, client in clients.items() if client.key == name},
     }
 
 
-def _require_unreferenced(kind: str, name: str, users_kind: str, users: Iterable[str]) -> None:
-    if users := sorted(users):
+def _require_unreferenced(kind: str, name: str, referrer_kind: str, referrers: Iterable[str]) -> None:
+    if referrers := sorted(referrers):
         raise BadRequest(
-            f'unable to delete {kind} "{name}" because it is currently referenced by these {users_kind}: '
-            f"{', '.join(users)}"
+            f'unable to delete {kind} "{name}" because it is currently referenced by these {referrer_kind}: '
+            f"{', '.join(referrers)}"
         )
 
 
@@ -86,16 +84,16 @@ def _check_role(tx: Transaction, _name: str, _before: Role | None, after: Role |
 
 def _reject_deleting_used_scope(tx: Transaction, name: str, _before: Scope | None, after: Scope | None) -> None:
     if after is None:
-        users = (user for user, provider in PROVIDERS.all(tx).items() if name in provider.scopes_supported)
-        _require_unreferenced("scope", name, "providers", users)
+        referrers = (referrer for referrer, provider in PROVIDERS.all(tx).items() if name in provider.scopes_supported)
+        _require_unreferenced("scope", name, "providers", referrers)
 
 
 def _check_assignment_change(tx: Transaction, name: str, _before: Assignment | None, after: Assignment | None) -> None:
     if name == ALLOW_ALL:
         raise BadRequest(f'{"deletion" if after is None else "modification"} of assignment "{name}" not allowed')
     if after is None:
-        users = (user for user, client in CLIENTS.all(tx).items() if name in client.assignments)
-        _require_unreferenced("assignment", name, "clients", users)
+        referrers = (referrer for referrer, client in CLIENTS.all(tx).items() if name in client.assignments)
+        _require_unreferenced("assignment", name, "clients", referrers)
 
 
 def _update_client_index(tx: Transaction, name: str, before: OIDCClient | None, after: OIDCClient | None) -> None:

@@ -7,7 +7,11 @@ import msgspec
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
-from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, resolve_issuer_url, validate_issuer_url
+from strongroom_node.engines.identity.oidc.issuer import (
+    EXPLICIT_ISSUER_WARNING,
+    resolve_issuer_url,
+    validate_issuer_url,
+)
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS, TOKEN_BYTES_MAX, TokenInvalid, read_key_id, verify
 from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.records import DAY, Config, Role
@@ -33,7 +37,7 @@ async def write_config(engine: IdentityEngine, request: Request) -> Response | N
         return None
     issuer = validate_issuer_url(request.get("issuer", ""))
     await CONFIG.change(engine, request, lambda _before, _request: Config(issuer=issuer))
-    return Response(warnings=[ISSUER_SET]) if issuer else None
+    return Response(warnings=[EXPLICIT_ISSUER_WARNING]) if issuer else None
 
 
 async def write_role(engine: IdentityEngine, request: Request) -> Response | None:

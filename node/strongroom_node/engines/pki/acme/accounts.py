@@ -48,9 +48,9 @@ def _describe_account(call: ACMERequest, account: ACMEAccount, name: str) -> dic
 
 async def new_account(call: ACMERequest) -> Response:
     """Create an account for a key, or return the key's existing account."""
-    owner = build_thumbprint_index_key(call.key.thumbprint(), call.directory)
+    thumbprint_key = build_thumbprint_index_key(call.key.thumbprint(), call.directory)
     with call.engine.view.transaction() as tx:
-        existing_id = tx.get(owner)
+        existing_id = tx.get(thumbprint_key)
         if existing_id is None and call.data.get("onlyReturnExisting") is True:
             raise ACMEProblem("accountDoesNotExist", "there is no account for this key")
         name = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
@@ -59,7 +59,7 @@ async def new_account(call: ACMERequest) -> Response:
             raise ACMEProblem("unauthorized", "the account of this key is deactivated or revoked")
         check_eab_policy(call.config, account)
         mark_nonce_used(tx, call)
-        tx.put(owner, name.encode())
+        tx.put(thumbprint_key, name.encode())
     await tx.commit()
     return build_json_response(
         call, _describe_account(call, account, name), 201 if existing_id is None else 200, f"{call.base}/account/{name}"

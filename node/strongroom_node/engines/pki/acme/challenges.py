@@ -39,7 +39,7 @@ VALIDATIONS_PER_ADDRESS_MAX: Final = 4
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443
 _ALPN: Final = "acme-tls/1"
-_PROOF: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
+_ACME_IDENTIFIER_OID: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 
 _in_flight: Final[dict[str, Counter[str]]] = {}
 """The validations in flight, by namespace ID and client address."""
@@ -55,19 +55,19 @@ class ChallengeProof(NamedTuple):
 async def validate_challenge(
     kind: str, identifier: Identifier, proof: ChallengeProof, config: Config, client: str
 ) -> None:
-    """Validate a challenge, retrying once. Raise a Problem that names the failure but never the content received."""
+    """Validate a challenge, retrying once. Raise ACMEProblem, which names the failure but not the content."""
     namespace_id = CURRENT_NAMESPACE_ID.get()
     in_flight = _in_flight.setdefault(namespace_id, Counter())
     if in_flight.total() >= VALIDATIONS_MAX or in_flight[client] >= VALIDATIONS_PER_ADDRESS_MAX:
         raise ACMEProblem("rateLimited", "too many validations are in progress; try again later")
     in_flight[client] += 1
     try:
-        for number in range(ATTEMPTS_MAX):
+        for attempt in range(ATTEMPTS_MAX):
             try:
                 async with asyncio.timeout(ATTEMPT_TIMEOUT_SECONDS):
                     await _VALIDATORS[kind](identifier.value, proof, config)
             except (ACMEProblem, TimeoutError, OSError, ssl.SSLError) as error:
-                if number == ATTEMPTS_MAX - 1:
+                if attempt == ATTEMPTS_MAX - 1:
                     raise _convert_to_problem(error, identifier.value) from None
                 await asyncio.sleep(RETRY_DELAY_SECONDS)
             else:
@@ -222,15 +222,15 @@ async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) ->
 async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
     """Fetch a URL over HTTP or HTTPS, on the scheme's default port only."""
     try:
-        parts = urlsplit(url)
-        default_port = {"http": HTTP_PORT, "https": TLS_PORT}[parts.scheme]
-        has_default_port, host = parts.port in {None, default_port}, parts.hostname or ""
-        path = f"{parts.path or '/'}{'?' if parts.query else ''}{parts.query}".encode("ascii")
+        url_parts = urlsplit(url)
+        default_port = {"http": HTTP_PORT, "https": TLS_PORT}[url_parts.scheme]
+        has_default_port, host = url_parts.port in {None, default_port}, url_parts.hostname or ""
+        path = f"{url_parts.path or '/'}{'?' if url_parts.query else ''}{url_parts.query}".encode("ascii")
     except (KeyError, ValueError):
         has_default_port, host, path, default_port = False, "", b"", 0
-    if not has_default_port or not host or parts.username is not None or b" " in path:
+    if not has_default_port or not host or url_parts.username is not None or b" " in path:
         raise ACMEProblem("connection", "a redirect leads to another port, or is not an HTTP URL")
-    tls = _create_unverified_context() if parts.scheme == "https" else None
+    tls = _create_unverified_context() if url_parts.scheme == "https" else None
     async with _connect_to_host(host, default_port, config, tls) as (reader, writer):
         host_header = f"[{host}]" if ":" in host else host
         writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, host_header.encode("idna")))
@@ -270,14 +270,12 @@ def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> b
     try:
         extensions: Any = ensure_parsed(x509.load_der_x509_certificate(der)).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        proof_extension = extensions.get_extension_for_oid(_PROOF)
-        digest = bytes(asn1.decode_der(asn1.TLV, proof_extension.value.value).data)
+        acme_extension = extensions.get_extension_for_oid(_ACME_IDENTIFIER_OID)
+        digest = bytes(asn1.decode_der(asn1.TLV, acme_extension.value.value).data)
     except (x509.ExtensionNotFound, *UNREADABLE):
         return False
     is_digest_correct = digest == hashlib.sha256(proof.authorization.encode()).digest()
-    return (
-        is_digest_correct and proof_extension.critical and [str(san.value).lower() for san in names] == [name.lower()]
-    )
+    return is_digest_correct and acme_extension.critical and [str(san.value).lower() for san in names] == [name.lower()]
 
 
 _VALIDATORS: Final = {"http-01": _validate_http_01, "dns-01": _validate_dns_01, "tls-alpn-01": _validate_tls_alpn_01}

@@ -31,7 +31,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 HEADERS: Final = ("Link", "Location", "Replay-Nonce")
 """Response headers that clients require. The mount must be tuned to allow them."""
 
-_OPEN: Final = (
+_OPEN_REGISTRATION_WARNING: Final = (
     "Any client that can reach this mount can register an account and obtain certificates for names "
     "that it controls. Set eab_policy=always-required to require an external account binding."
 )
@@ -110,7 +110,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
             + " ".join(f"-allowed-response-headers={name}" for name in missing)
         )
     if config.enabled and config.eab_policy == "not-required":
-        response.warn(_OPEN)
+        response.warn(_OPEN_REGISTRATION_WARNING)
     return response
 
 

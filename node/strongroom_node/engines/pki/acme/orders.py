@@ -133,7 +133,7 @@ async def _evaluate_order(
     cert_request: CertificateRequest,
     problem: str = "rejectedIdentifier",
 ) -> ApprovedRequest:
-    """Check an order against the directory's role. Raises a Problem of the given type."""
+    """Check an order against the directory's role. Raises an ACMEProblem of the type `problem`."""
     _, role, issuer = resolve_directory_role(call.request, call.engine, call.config)
     names = tuple(identifier.value for identifier in identifiers if identifier.type == "dns")
     addresses = tuple(identifier.value for identifier in identifiers if identifier.type == "ip")
@@ -232,11 +232,11 @@ async def finalize_order(call: ACMERequest) -> Response:
     await _evaluate_order(call, order.identifiers, validity, CertificateRequest())
     csr = await _parse_order_csr(call, order)
     cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
-    allowed = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
+    approved = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
     signing_issuer, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
     issued, store = await call.engine.run_steps(
-        signing_issuer.signer.private, sign_certificate(signing_issuer, role, allowed, csr.key, names)
+        signing_issuer.signer.private, sign_certificate(signing_issuer, role, approved, csr.key, names)
     )
     finalized_order = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
     key = f"{call.account_id}/{name}"

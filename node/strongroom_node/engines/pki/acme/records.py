@@ -63,6 +63,7 @@ class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     status: str = "valid"
     contact: tuple[str, ...] = ()
     binding: str = ""
+    """The ID of the external account binding (EAB) that the account was registered with, if any."""
     last_not_after: int = msgspec.field(name="until", default=0)
     """The latest expiry of its certificates; 0 if it has none, or if an earlier release wrote the record."""
     revoked: int = 0
@@ -182,10 +183,10 @@ def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, 
 
 async def delete_due_records(engine: PKIEngine) -> float:
     """Delete expired orders, authorizations and nonces, and unused accounts. Return the next expiry."""
-    last, has_more = f"{engine.now():010x}", True
+    cutoff_key, has_more = f"{engine.now():010x}", True
     while has_more:
         with engine.view.transaction() as tx:
-            keys = [key for key in tx.walk(DUE.rstrip("/"), limit=DUE_MAX) if key < last]
+            keys = [key for key in tx.walk(DUE.rstrip("/"), limit=DUE_MAX) if key < cutoff_key]
             for key in keys:
                 path = PREFIX + key.partition("/")[2]
                 if path.startswith(ACCOUNTS.prefix) and (account := ACCOUNTS.get(tx, path[len(ACCOUNTS.prefix) :])):

@@ -55,8 +55,8 @@ ACMEHandler = Callable[[ACMERequest], Awaitable[Response]]
 
 def get_directory_path(request: Request) -> str:
     """Return the path of the request's directory, up to the `acme` segment. A role may also be named `acme`."""
-    parts = request.relative.split("/")
-    return "/".join(parts[: 2 * parts[::2].index("acme") + 1])
+    segments = request.relative.split("/")
+    return "/".join(segments[: 2 * segments[::2].index("acme") + 1])
 
 
 def build_directory_url(engine: PKIEngine, directory: str) -> str:
@@ -80,7 +80,7 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
         )
     if name and "*" not in config.allowed_roles and name not in config.allowed_roles:
         raise ACMEProblem("unauthorized", f"role {name} may not be used with ACME")
-    role = ROLES.get(engine.view, name) if name else _ANY
+    role = ROLES.get(engine.view, name) if name else _VERBATIM_ROLE
     if role is None:
         raise ACMEProblem("malformed", f"role {name} does not exist")
     issuer, directory = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
@@ -94,7 +94,7 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
     return name, msgspec.structs.replace(role, **changes), issuer
 
 
-_ANY: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
+_VERBATIM_ROLE: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
 
 
 def require_jws(handler: ACMEHandler, *, with_key: bool = False) -> Handler:

@@ -10,7 +10,7 @@ from typing import Final
 
 from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_blocks
 
-_TRANSLATED: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
+_NAT64_NETWORKS: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
 """NAT64 prefixes, which embed IPv4 addresses (RFC 6052, RFC 8215)."""
 _METADATA: Final = frozenset(
     ip_address(text) for text in ("fd00:ec2::254", "100.100.100.200", "168.63.129.16", "192.0.0.192")
@@ -50,7 +50,7 @@ def _expand_embedded_ipv4(address: IPv4Address | IPv6Address) -> list[IPv4Addres
             for candidate in (address.ipv4_mapped, address.sixtofour, *(address.teredo or ()))
             if candidate is not None
         ]
-        if any(address in network for network in _TRANSLATED) or int(address) >> 32 == 0:
+        if any(address in network for network in _NAT64_NETWORKS) or int(address) >> 32 == 0:
             addresses.append(IPv4Address(int(address) & 0xFFFF_FFFF))
     return addresses
 

@@ -32,7 +32,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_uuid
 
 BUNDLE_BYTES_MAX: Final = 1 << 20
-PARTS_MAX: Final = 64
+PEM_BLOCKS_MAX: Final = 64
 """Certificates and keys of one bundle; validating a key takes one signature, up to 40 ms in a thread."""
 
 _IMPORTED: Final = "data for import"
@@ -48,8 +48,8 @@ def parse_bundle(text: str) -> tuple[list[ParsedCertificate], list[PrivateKey]]:
     except ValueError:
         cause = explain_missing_pem(text, "the bundle")
         raise BadRequest(f"error when parsing the bundle: invalid PEM data: {cause}") from None
-    if not 0 < len(blocks) <= PARTS_MAX:
-        raise BadRequest(f"a bundle must have 1 to {PARTS_MAX} certificates and keys, not {len(blocks)}")
+    if not 0 < len(blocks) <= PEM_BLOCKS_MAX:
+        raise BadRequest(f"a bundle must have 1 to {PEM_BLOCKS_MAX} certificates and keys, not {len(blocks)}")
     certificates = [
         _read_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
     ]

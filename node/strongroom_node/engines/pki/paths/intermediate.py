@@ -47,7 +47,7 @@ _NO_SUBORDINATE_CAS: Final = (
     "Max path length of the signed certificate is zero. This certificate cannot be used to issue intermediate CA "
     "certificates."
 )
-_OUTLIVES: Final = (
+_OUTLIVES_ISSUER_WARNING: Final = (
     "The expiration time for the signed certificate is after the CA's expiration time. If the new certificate is not "
     "treated as a root, validation paths with the certificate past the issuing CA's expiration time will fail."
 )
@@ -59,14 +59,14 @@ _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 
 async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | None:
     """Sign the CSR of an intermediate CA."""
-    form, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
+    output_format, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
     signing_issuer, role = await select_issuer(engine, request), build_ca_role(request)
     issuer, verbatim = signing_issuer.issuer, csr if request.get("use_csr_values", False) else None
     if issuer.path_length == 0:
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
-    allowed = await _check_intermediate(engine, request, role, csr, signing_issuer)
+    approved = await _check_intermediate(engine, request, role, csr, signing_issuer)
     contents, path_length = await engine.system.run_blocking(
-        build_ca_template, request, role, allowed, signing_issuer.addresses, issuer.path_length, verbatim
+        build_ca_template, request, role, approved, signing_issuer.addresses, issuer.path_length, verbatim
     )
     if verbatim is None:
         contents = reuse_subject_encoding(contents, csr.key, list_issuer_certificates(engine), csr)
@@ -82,12 +82,16 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         require_unrevoked_issuer(tx, signing_issuer.name)
         put_certificate(tx, entries)
     await tx.commit()
-    data = build_certificate_data(issued, issuer.pem, format_certificates(signing_issuer.signature_options), form)
-    certificate_data = build_certificate_data(issued, issuer.pem, (), "der" if form == "der" else "pem")["certificate"]
+    data = build_certificate_data(
+        issued, issuer.pem, format_certificates(signing_issuer.signature_options), output_format
+    )
+    certificate_data = build_certificate_data(issued, issuer.pem, (), "der" if output_format == "der" else "pem")[
+        "certificate"
+    ]
     data["ca_chain"] = [certificate_data, *data["ca_chain"]]
     unused = [name for name in _NAME_FIELDS if verbatim is not None and request.get(name)]
     warnings = {
-        _OUTLIVES: contents.not_after > issuer.not_after,
+        _OUTLIVES_ISSUER_WARNING: contents.not_after > issuer.not_after,
         _TRUNCATED: contents.not_after == issuer.not_after,
         MISSING: signing_issuer.addresses.is_empty,
         _NO_SUBORDINATE_CAS: path_length == 0,
@@ -95,7 +99,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         f"{', '.join(unused)} had no effect, because use_csr_values is set": bool(unused),
     }
     applicable_warnings = [text for text, applies in warnings.items() if applies]
-    return Response(data=data, warnings=[*applicable_warnings, *list_ca_warnings(request, role, allowed)])
+    return Response(data=data, warnings=[*applicable_warnings, *list_ca_warnings(request, role, approved)])
 
 
 async def _check_intermediate(

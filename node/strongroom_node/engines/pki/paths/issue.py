@@ -168,7 +168,7 @@ async def _issue_certificate(
     engine: PKIEngine, request: Request, role: Role, csr: CSR | None, *, is_verbatim: bool = False
 ) -> Response:
     """Check the request against the role, generate a key if needed, sign and store. A dry run only checks."""
-    form = check_format(request.get("format"))
+    output_format = check_format(request.get("format"))
     if is_verbatim:
         signing_issuer = await select_issuer(engine, request, role.issuer_ref)
     else:  # the role chooses the issuer, unless the path does
@@ -210,7 +210,7 @@ async def _issue_certificate(
         key = csr
     if csr is None or is_expensive(role, cert_request):
         signing_issuer = resolve_signing_issuer(engine, signing_issuer.name)  # it may have been revoked in the meantime
-    steps = _build_response_data(request, signing_issuer, role, decision, key, form, is_verbatim=is_verbatim)
+    steps = _build_response_data(request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim)
     data, store = await engine.run_steps(signing_issuer.signer.private, steps)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
@@ -223,9 +223,9 @@ def _build_response_data(
     request: Request,
     signing_issuer: SigningIssuer,
     role: Role,
-    allowed: ApprovedRequest,
+    approved: ApprovedRequest,
     key: CSR | keypair.PrivateKey,
-    form: str,
+    output_format: str,
     *,
     is_verbatim: bool,
 ) -> Steps[tuple[dict[str, Any], Write | None]]:
@@ -237,16 +237,16 @@ def _build_response_data(
         public, verbatim = keypair.derive_public_der(key, block), None
         yield
     issued, store = yield from sign_certificate(
-        signing_issuer, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
+        signing_issuer, role, approved, public, (request.get("role", ""), _get_display_name(request)), verbatim
     )
     yield
     chain = format_certificates(
         signing_issuer.signature_options, without_roots=request.get("remove_roots_from_chain", False)
     )
-    data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, form)
+    data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, output_format)
     if block is not None:
-        add_private_key(data, block, role.key_type, form)
-    data["not_before"] = allowed.lifetime.not_before
+        add_private_key(data, block, role.key_type, output_format)
+    data["not_before"] = approved.lifetime.not_before
     data["authority_key_id"] = (signing_issuer.signer.key_id.key_identifier or b"").hex(":")
     return data, store
 

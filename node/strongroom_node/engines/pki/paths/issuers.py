@@ -139,8 +139,8 @@ def _apply_request(issuer: Issuer, request: Request) -> Issuer:
         if algorithm and algorithm not in _ALGORITHM_NAMES:
             raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
     if any(request.has(field) for field in (*URL_LIST_NAMES, "enable_aia_url_templating")):
-        addresses = update_urls(issuer.addresses or CertificateURLs(), request, "enable_aia_url_templating")
-        changes["addresses"] = None if addresses == CertificateURLs() else addresses
+        urls = update_urls(issuer.addresses or CertificateURLs(), request, "enable_aia_url_templating")
+        changes["addresses"] = None if urls == CertificateURLs() else urls
     return msgspec.structs.replace(issuer, **changes)
 
 

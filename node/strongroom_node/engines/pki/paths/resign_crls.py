@@ -146,9 +146,9 @@ async def _handle_signing_request(
     engine: PKIEngine, request: Request, read: Callable[..., tuple[CRLEntries, Extensions, list[str]]], *inputs: object
 ) -> Response:
     """Validate the common fields, then read the entries and sign the CRL off the event loop."""
-    form = str(request.get("format")).lower()
-    if form not in {"pem", "der"}:
-        raise BadRequest(f"unknown format value of {form[:64]}")
+    output_format = str(request.get("format")).lower()
+    if output_format not in {"pem", "der"}:
+        raise BadRequest(f"unknown format value of {output_format[:64]}")
     number, base = request.get("crl_number", 0), request.get("delta_crl_base_number")
     if number < 0:
         raise BadRequest("crl_number parameter must be 0 or greater")
@@ -161,21 +161,21 @@ async def _handle_signing_request(
     if seconds <= 0:
         raise BadRequest("next_update parameter must be greater than 0")
     revocation_signer = get_revocation_signer(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
-    fixed: list[x509.ExtensionType] = [revocation_signer.signer.key_id, x509.CRLNumber(number)]
+    generated_extensions: list[x509.ExtensionType] = [revocation_signer.signer.key_id, x509.CRLNumber(number)]
     if base >= 0:
-        fixed.append(x509.DeltaCRLIndicator(base))
+        generated_extensions.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
     der, warnings = await engine.system.run_long(
-        _sign_crl, revocation_signer, fixed, (now, now + seconds), read, inputs
+        _sign_crl, revocation_signer, generated_extensions, (now, now + seconds), read, inputs
     )
     return Response(
-        data={"crl": encode_base64(der) if form == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
+        data={"crl": encode_base64(der) if output_format == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
     )
 
 
 def _sign_crl(
     revocation_signer: RevocationSigner,
-    fixed: list[x509.ExtensionType],
+    generated_extensions: list[x509.ExtensionType],
     times: tuple[int, int],
     read: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
     inputs: tuple[object, ...],
@@ -183,7 +183,8 @@ def _sign_crl(
     """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
     entries, extra_extensions, warnings = read(*inputs)
     extensions = [
-        x509.Extension(extension.oid, isinstance(extension, x509.DeltaCRLIndicator), extension) for extension in fixed
+        x509.Extension(extension.oid, isinstance(extension, x509.DeltaCRLIndicator), extension)
+        for extension in generated_extensions
     ]
     this_update, next_update = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateRevocationListBuilder(

@@ -30,7 +30,7 @@ _DURATIONS: Final = ("ttl", "max_ttl", "not_before_duration")
 ITEMS_MAX: Final = 1000
 """Maximum items in all lists of a role together. Every request is compared with them."""
 
-_LEASES: Final = (
+_GENERATE_LEASE_WARNING: Final = (
     "it is encouraged to disable generate_lease and rely on PKI's native capabilities when possible; this option can "
     "cause instance-wide issues with large numbers of issued certificates"
 )
@@ -76,7 +76,7 @@ def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> Non
             else f"Issuing Certificate was set to {role.issuer_ref} but no issuing certificate currently has that name"
         )
     if role.generate_lease:
-        response.warn(_LEASES)
+        response.warn(_GENERATE_LEASE_WARNING)
     response.warnings += list_country_warnings(role)
 
 

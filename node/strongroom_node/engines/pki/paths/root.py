@@ -101,10 +101,10 @@ def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
 
 async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     """Generate a self-signed root CA."""
-    form, role = check_format(request.get("format")), build_ca_role(request)
+    output_format, role = check_format(request.get("format")), build_ca_role(request)
     name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
-    allowed, addresses = await _check_names(engine, request, role), _resolve_root_urls(engine)
-    contents, _ = await engine.system.run_blocking(build_ca_template, request, role, allowed, addresses)
+    approved, urls = await _check_names(engine, request, role), _resolve_root_urls(engine)
+    contents, _ = await engine.system.run_blocking(build_ca_template, request, role, approved, urls)
     private = await _generate_or_load_key(engine, request)
     options, key_der = _parse_signing_options(request, private), keypair.encode_public_der(private.public_key())
     contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
@@ -120,11 +120,11 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
         key_name = load_directory(tx, KEY_DIRECTORY).names[key]
     await tx.commit()
     await publish_missing_crls(engine)
-    data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), form)
-    _add_private_key_if_exported(data, request, private, form)
+    data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), output_format)
+    _add_private_key_if_exported(data, request, private, output_format)
     data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
-    response = Response(data=data, warnings=[*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)])
-    _add_root_warnings(response, contents, addresses)
+    response = Response(data=data, warnings=[*list_ca_warnings(request, role, approved), *_list_key_warnings(request)])
+    _add_root_warnings(response, contents, urls)
     return response
 
 
@@ -136,20 +136,20 @@ def _choose_issuer_name(engine: PKIEngine, request: Request) -> str:
 
 
 def _add_private_key_if_exported(
-    data: dict[str, Any], request: Request, private: keypair.PrivateKey, form: str
+    data: dict[str, Any], request: Request, private: keypair.PrivateKey, output_format: str
 ) -> None:
     """Add the new private key to a response if the path exports it."""
     if _get_key_source(request) == "exported":
         block = keypair.encode_key_block(private, request.get("private_key_format"))
-        add_private_key(data, block, keypair.get_key_spec(private).type, form)
+        add_private_key(data, block, keypair.get_key_spec(private).type, output_format)
 
 
-def _add_root_warnings(response: Response, contents: CertificateTemplate, addresses: CertificateURLs) -> None:
+def _add_root_warnings(response: Response, contents: CertificateTemplate, urls: CertificateURLs) -> None:
     if contents.subject == EMPTY_NAME.encoded:
         response.warn(
             "This issuer certificate has no subject; many clients will reject the certificates that it issues."
         )
-    if addresses.is_empty:
+    if urls.is_empty:
         response.warn(MISSING)
 
 
@@ -170,9 +170,9 @@ def _get_signature_algorithm_name(private: PrivateKey, options: RSASignatureOpti
 
 async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     """Generate the CSR of an intermediate CA, for another CA to sign."""
-    form, role = check_format(request.get("format")), build_ca_role(request)
-    allowed = await _check_names(engine, request, role)
-    contents = await engine.system.run_blocking(build_csr_template, request, role, allowed)
+    output_format, role = check_format(request.get("format")), build_ca_role(request)
+    approved = await _check_names(engine, request, role)
+    contents = await engine.system.run_blocking(build_csr_template, request, role, approved)
     private = await _generate_or_load_key(engine, request)
     key_der = keypair.encode_public_der(private.public_key())
     contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
@@ -187,10 +187,12 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     await tx.commit()
     text = encode_pem("CERTIFICATE REQUEST", csr)
     data: dict[str, Any] = {"certificate": text}
-    _add_private_key_if_exported(data, request, private, form)
+    _add_private_key_if_exported(data, request, private, output_format)
     csr_text = data.pop("certificate")
-    response = Response(data={"csr": strip_pem_armor(text) if form == "der" else csr_text, "key_id": key, **data})
-    response.warnings += [*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)]
+    response = Response(
+        data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key, **data}
+    )
+    response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
     if ExtensionOID.NAME_CONSTRAINTS in contents.extensions or request.get("max_path_length", -1) >= 0:
         response.warn("The CSR only requests its constraints: sign it with use_csr_values=true, or repeat them there.")
     if engine.get_mount_urls().is_empty:

@@ -135,8 +135,8 @@ async def start_tidy(engine: PKIEngine, options: TidyOptions) -> None:
 async def continue_tidy(engine: PKIEngine, seconds: float) -> None:
     """Continue the running tidy operation for up to `seconds`, or until it finishes."""
     clock = asyncio.get_running_loop().time
-    until = clock() + seconds
-    while load_tidy_status(engine).state == _RUNNING and clock() < until:
+    deadline = clock() + seconds
+    while load_tidy_status(engine).state == _RUNNING and clock() < deadline:
         expired = _find_expired_issuers(engine.view, load_tidy_status(engine).options, engine.now())
         verified = await precompute_chain_signatures(engine, {}, expired) if expired else {}
         with engine.view.transaction() as tx:
@@ -154,8 +154,8 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, max_ttl: int, veri
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
     buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
-    last = f"{now - min(buffers):010x}" if buffers else ""
-    keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.last_key, PAGE_MAX) if key < last]
+    cutoff_key = f"{now - min(buffers):010x}" if buffers else ""
+    keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.last_key, PAGE_MAX) if key < cutoff_key]
     certificates = revocations = 0
     for key in keys:
         expiry_hex, _, serial = key.partition("/")

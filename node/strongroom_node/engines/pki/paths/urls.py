@@ -36,10 +36,10 @@ def is_url(text: str) -> bool:
     if len(text) > URL_BYTES_MAX or _VISIBLE_ASCII.fullmatch(text) is None:
         return False
     try:
-        parts = urlsplit(text)
+        url_parts = urlsplit(text)
     except ValueError:
         return False
-    return bool(parts.scheme) and bool(parts.netloc or parts.path.startswith("/"))
+    return bool(url_parts.scheme) and bool(url_parts.netloc or url_parts.path.startswith("/"))
 
 
 def update_urls(before: CertificateURLs, request: Request, templating: str) -> CertificateURLs:

@@ -83,15 +83,15 @@ def build_frame(
 
 def encode_tbs_prefix(frame: CRLFrame, entries_bytes: int) -> bytes:
     """Encode the TBSCertList up to its first entry."""
-    start = frame.before + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
-    return encode_header(SEQUENCE, len(start) + entries_bytes + len(frame.after)) + start
+    header = frame.before + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
+    return encode_header(SEQUENCE, len(header) + entries_bytes + len(frame.after)) + header
 
 
 def encode_crl_envelope(frame: CRLFrame, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
     """Return the bytes that precede and follow the entries of a signed CRL."""
-    start = encode_tbs_prefix(frame, entries_bytes)
-    end = frame.after + frame.algorithm + encode_bit_string(signature)
-    return encode_header(SEQUENCE, len(start) + entries_bytes + len(end)) + start, end
+    header = encode_tbs_prefix(frame, entries_bytes)
+    trailer = frame.after + frame.algorithm + encode_bit_string(signature)
+    return encode_header(SEQUENCE, len(header) + entries_bytes + len(trailer)) + header, trailer
 
 
 class IncrementalSigner:
@@ -128,5 +128,5 @@ def build_crl(signer: CASigner, options: RSASignatureOptions, frame: CRLFrame, e
     body = b"".join(entries)
     incremental_signer = IncrementalSigner(signer, options)
     incremental_signer.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
-    start, end = encode_crl_envelope(frame, len(body), incremental_signer.sign())
-    return start + body + end
+    header, trailer = encode_crl_envelope(frame, len(body), incremental_signer.sign())
+    return header + body + trailer

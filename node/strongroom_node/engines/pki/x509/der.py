@@ -24,9 +24,9 @@ _UTC_TIME_END: Final = 2_524_608_000
 """1950 and 2050. Times outside this range use GeneralizedTime (RFC 5280, section 4.1.2.5)."""
 
 _TRUE: Final = bytes.fromhex("0101ff")
-_NUMBERS_MAX: Final = 256
+_CACHED_OIDS_MAX: Final = 256
 _CACHED_TIMES_MAX: Final = 256
-_HEADERS_MAX: Final = 1024
+_CACHED_HEADERS_MAX: Final = 1024
 
 ELEMENTS_MAX: Final = 2048
 """Elements of one SEQUENCE or SET in untrusted input. Decoding that many takes two milliseconds."""
@@ -46,7 +46,7 @@ class Element(NamedTuple):
     der: bytes
 
 
-@lru_cache(maxsize=_HEADERS_MAX)
+@lru_cache(maxsize=_CACHED_HEADERS_MAX)
 def encode_header(tag: int, length: int) -> bytes:
     """Encode an element's tag and length. Cached: a certificate has 15 headers, most equal to the previous one's."""
     if length < 128:
@@ -91,16 +91,16 @@ def encode_raw_extension(oid: x509.ObjectIdentifier, value: bytes, *, critical: 
     )
 
 
-@lru_cache(maxsize=_NUMBERS_MAX)
+@lru_cache(maxsize=_CACHED_OIDS_MAX)
 def encode_oid(oid: x509.ObjectIdentifier) -> bytes:
     """Encode an object identifier."""
     return asn1.encode_der(oid)
 
 
-def get_member(data: bytes, number: int) -> bytes:
+def get_member(data: bytes, index: int) -> bytes:
     """Return the member of an element at a zero-based index. The library must have parsed or encoded `data`."""
     start = end = find_content_offset(data)
-    for _ in range(number + 1):
+    for _ in range(index + 1):
         start, length = end, data[end + 1]
         end += 2
         if length & 0x80:
@@ -110,10 +110,10 @@ def get_member(data: bytes, number: int) -> bytes:
     return data[start:end]
 
 
-def replace_member(data: bytes, number: int, replacement: bytes) -> bytes:
+def replace_member(data: bytes, index: int, replacement: bytes) -> bytes:
     """Replace one member of a SEQUENCE that the library has written, counted from 0."""
     members = [member.der for member in split_elements(data[find_content_offset(data) :], "a structure")]
-    members[number] = replacement
+    members[index] = replacement
     return encode_element(SEQUENCE, b"".join(members))
 
 
@@ -177,6 +177,6 @@ def decode_oid(encoded: Element) -> x509.ObjectIdentifier:
         raise DERInvalid("an object identifier is malformed") from None
 
 
-@lru_cache(maxsize=_NUMBERS_MAX)
+@lru_cache(maxsize=_CACHED_OIDS_MAX)
 def _decode_oid(data: bytes) -> x509.ObjectIdentifier:
     return asn1.decode_der(x509.ObjectIdentifier, data)

@@ -31,7 +31,7 @@ CURVES: Final[dict[int, ec.EllipticCurve]] = {
     384: ec.SECP384R1(),
     521: ec.SECP521R1(),
 }
-_ON_CURVE: Final = {curve.name: KeySpec("ec", bits) for bits, curve in CURVES.items()}
+_SPECS_BY_CURVE: Final = {curve.name: KeySpec("ec", bits) for bits, curve in CURVES.items()}
 HASHES: Final[dict[int, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
     256: hashes.SHA256(),
     384: hashes.SHA384(),
@@ -98,7 +98,7 @@ def _classify_key_class(kind: Any) -> str:
 def get_key_spec(key: Any) -> KeySpec:
     """Return the type and size of a key. Raise BadRequest if the type is not supported."""
     key_type = get_key_type(key)
-    if key_type == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
+    if key_type == "ec" and (kind := _SPECS_BY_CURVE.get(key.curve.name)) is not None:
         return kind
     if key_type in {"rsa", "ed25519"}:
         return KeySpec(key_type, key.key_size if key_type == "rsa" else 0)
@@ -115,20 +115,20 @@ def encode_public_der(key: PublicKey) -> bytes:
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
-def derive_public_der(key: PrivateKey, written: Block) -> bytes:
+def derive_public_der(key: PrivateKey, encoded: Block) -> bytes:
     """Return the SubjectPublicKeyInfo of a private key. For EC, reuse the point at the end of its encoding."""
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         return encode_public_der(key.public_key())
-    start, size = _compute_point_prefix(key.key_size)
-    return start + written.der[-size:]
+    prefix, size = _compute_point_prefix(key.key_size)
+    return prefix + encoded.der[-size:]
 
 
-def canonicalize_public_der(key: PublicKey, kind: KeySpec, written: bytes) -> bytes:
-    """Return the canonical SubjectPublicKeyInfo of a key parsed from `written`, reusing those bytes if possible."""
+def canonicalize_public_der(key: PublicKey, kind: KeySpec, encoded: bytes) -> bytes:
+    """Return the canonical SubjectPublicKeyInfo of a key parsed from `encoded`, reusing those bytes if possible."""
     if kind.type == "ec":
-        start, size = _compute_point_prefix(kind.bits)
-        if len(written) == len(start) + size and written.startswith(start + _UNCOMPRESSED):
-            return written
+        prefix, size = _compute_point_prefix(kind.bits)
+        if len(encoded) == len(prefix) + size and encoded.startswith(prefix + _UNCOMPRESSED):
+            return encoded
     return encode_public_der(key)
 
 

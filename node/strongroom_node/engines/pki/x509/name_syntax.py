@@ -10,7 +10,7 @@ import msgspec
 
 _LABEL: Final = r"[A-Za-z0-9]+(?:-+[A-Za-z0-9]+)*"
 _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
-_HOSTS_MAX: Final = 256
+_CACHED_HOSTS_MAX: Final = 256
 """Size of the cache. A name is checked up to four times while a certificate is issued and indexed."""
 _WILDCARD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
 _ATOM: Final = r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+"
@@ -86,7 +86,7 @@ def is_host(text: str) -> bool:
     return len(text) <= HOST_CHARACTERS_MAX and _is_host(text)
 
 
-@lru_cache(maxsize=_HOSTS_MAX)
+@lru_cache(maxsize=_CACHED_HOSTS_MAX)
 def _is_host(text: str) -> bool:
     return _HOST.fullmatch(text) is not None
 
@@ -111,12 +111,12 @@ def is_uri(text: str) -> bool:
     authority, path = match["authority"] or "", match["path"]
     if _BAD_ESCAPE.search(f"{authority} {path if path.startswith('/') else ''} {match['fragment']}"):
         return False
-    parts = _AUTHORITY.fullmatch(authority)
-    if parts is None:
+    authority_match = _AUTHORITY.fullmatch(authority)
+    if authority_match is None:
         return False
-    if parts["address"] is not None:
-        return isinstance(parse_ip_address(parts["address"].partition("%25")[0]), IPv6Address)
-    return not parts["host"] or "" not in parts["host"].split(".")
+    if authority_match["address"] is not None:
+        return isinstance(parse_ip_address(authority_match["address"].partition("%25")[0]), IPv6Address)
+    return not authority_match["host"] or "" not in authority_match["host"].split(".")
 
 
 def is_wildcard_label(label: str) -> bool:

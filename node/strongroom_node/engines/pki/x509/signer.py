@@ -78,14 +78,14 @@ class CASigner:
         """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
         algorithm, _ = self._resolve_algorithm(options)
         issuer, key_id = self.encoded_issuer
-        own_id = b""
+        subject_key_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
             point = der.get_member(key, 1)
-            own_id = (
+            subject_key_id = (
                 _SUBJECT_KEY_ID_PREFIX
                 + hashlib.sha1(point[der.find_content_offset(point) + 1 :], usedforsecurity=False).digest()
             )
-        extensions = b"".join((*contents.extensions.values(), own_id, key_id))
+        extensions = b"".join((*contents.extensions.values(), subject_key_id, key_id))
         fields = (
             _VERSION_3,
             der.encode_integer(serial),

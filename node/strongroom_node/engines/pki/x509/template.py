@@ -90,6 +90,7 @@ class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
     hosts: tuple[str, ...]
     emails: tuple[str, ...]
     addresses: tuple[str, ...]
+    """IP SANs."""
     uris: tuple[str, ...]
     user_ids: tuple[str, ...]
     other_sans: tuple[tuple[str, str], ...] = msgspec.field(name="others", default=())
@@ -106,27 +107,27 @@ class CertificateTemplate(msgspec.Struct, frozen=True):
     extensions: Extensions
 
 
-def _encode_subject(role: Role, allowed: ApprovedRequest) -> bytes:
+def _encode_subject(role: Role, approved: ApprovedRequest) -> bytes:
     """Encode the subject. Raises BadRequest."""
     rdns = _encode_role_rdns_and_extensions(role)[0]
-    if allowed.common_name:
-        rdns += encode_rdn(NameOID.COMMON_NAME, (allowed.common_name,))
-    if allowed.serial_number:
-        if not allowed.serial_number.isprintable():
+    if approved.common_name:
+        rdns += encode_rdn(NameOID.COMMON_NAME, (approved.common_name,))
+    if approved.serial_number:
+        if not approved.serial_number.isprintable():
             raise BadRequest("the subject cannot be encoded: serial_number has a control character")
-        rdns += encode_rdn(NameOID.SERIAL_NUMBER, (allowed.serial_number,))
-    for user_id in allowed.user_ids:
+        rdns += encode_rdn(NameOID.SERIAL_NUMBER, (approved.serial_number,))
+    for user_id in approved.user_ids:
         rdns += encode_rdn(NameOID.USER_ID, (user_id,))
     return der.encode_element(der.SEQUENCE, rdns)
 
 
-def _encode_alternative_names(allowed: ApprovedRequest) -> bytes:
+def _encode_alternative_names(approved: ApprovedRequest) -> bytes:
     """Encode the SANs that `evaluate_request` allowed, or return b"" if there are none. Raises BadRequest."""
-    names = [_encode_other_name(oid, value) for oid, value in allowed.other_sans]
-    names += [der.encode_element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
-    names += [der.encode_element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]
-    names += [der.encode_element(IP, ip_address(address).packed) for address in allowed.addresses]
-    names += [der.encode_element(URI, uri.encode("ascii")) for uri in allowed.uris]
+    names = [_encode_other_name(oid, value) for oid, value in approved.other_sans]
+    names += [der.encode_element(DNS, host.encode("ascii")) for host in sorted(approved.hosts)]
+    names += [der.encode_element(EMAIL, email.encode("ascii")) for email in sorted(approved.emails)]
+    names += [der.encode_element(IP, ip_address(address).packed) for address in approved.addresses]
+    names += [der.encode_element(URI, uri.encode("ascii")) for uri in approved.uris]
     return der.encode_element(der.SEQUENCE, b"".join(names)) if names else b""
 
 
@@ -219,18 +220,18 @@ def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
 
 
 def build_leaf_template(
-    role: Role, allowed: ApprovedRequest, addresses: CertificateURLs, csr: CSR | None = None
+    role: Role, approved: ApprovedRequest, addresses: CertificateURLs, csr: CSR | None = None
 ) -> CertificateTemplate:
     """Build the contents of a leaf certificate. The subject and extensions of `csr` are copied. Raises BadRequest."""
-    names, extensions = _encode_alternative_names(allowed), _encode_role_rdns_and_extensions(role)[1].copy()
-    subject = _encode_subject(role, allowed) if csr is None else csr.subject.encoded
+    names, extensions = _encode_alternative_names(approved), _encode_role_rdns_and_extensions(role)[1].copy()
+    subject = _encode_subject(role, approved) if csr is None else csr.subject.encoded
     if names:
         oid, is_critical = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, subject == EMPTY_NAME.encoded
         extensions[oid] = der.encode_raw_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
     if csr is not None:
         _copy_extensions(csr, extensions)
     extensions.update(encode_url_extensions(addresses))
-    return CertificateTemplate(subject, allowed.lifetime.not_before, allowed.lifetime.not_after, extensions)
+    return CertificateTemplate(subject, approved.lifetime.not_before, approved.lifetime.not_after, extensions)
 
 
 def _copy_extensions(csr: CSR, extensions: Extensions) -> None:

@@ -17,7 +17,7 @@ _EARLIEST: Final = -631_152_000
 """The start of 1950, the earliest time in a certificate (RFC 5280, section 4.1.2.5)."""
 _LATEST: Final = 253_402_300_799
 """The last second of 9999, the latest time in a certificate."""
-_WARNINGS_MAX: Final = 256
+_CACHED_WARNINGS_MAX: Final = 256
 
 
 class RuleViolation(NamedTuple):
@@ -134,18 +134,18 @@ def _choose_not_after(
             "not_after_bound is set to forbid. not_after cannot be provided.",
             "not_after_bound: the role forbids setting not_after",
         )
-    fixed = role.not_after or requested.not_after
-    not_after = parse_timestamp(fixed, "not_after") if fixed else 0
-    if requested.ttl and fixed:
+    not_after_text = role.not_after or requested.not_after
+    not_after = parse_timestamp(not_after_text, "not_after") if not_after_text else 0
+    if requested.ttl and not_after_text:
         raise IssuanceRejected(
             "Either ttl or not_after should be provided. Both should not be provided in the same request.",
             "ttl: it cannot be combined with not_after of the request or the role",
         )
-    ttl, longest = requested.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
+    ttl, max_ttl = requested.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
     warnings: tuple[str, ...] = ()
-    if ttl > longest:
-        warnings, ttl = _format_ttl_warning(ttl, longest), longest
-    if not fixed:
+    if ttl > max_ttl:
+        warnings, ttl = _format_ttl_warning(ttl, max_ttl), max_ttl
+    if not not_after_text:
         return now + ttl, warnings
     if role.not_after_bound == "ttl-limited" and not role.not_after and not_after > now + ttl:
         raise IssuanceRejected(
@@ -156,10 +156,10 @@ def _choose_not_after(
     return not_after, () if requested.not_after else warnings
 
 
-@lru_cache(maxsize=_WARNINGS_MAX)
-def _format_ttl_warning(ttl: int, longest: int) -> tuple[str, ...]:
+@lru_cache(maxsize=_CACHED_WARNINGS_MAX)
+def _format_ttl_warning(ttl: int, max_ttl: int) -> tuple[str, ...]:
     """Format the warning for a capped TTL. Cached: a role with only `max_ttl` causes it on nearly every request."""
-    message = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(longest)}"'
+    message = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(max_ttl)}"'
     return (f"{message}, so maxTTL is being used",)
 
 

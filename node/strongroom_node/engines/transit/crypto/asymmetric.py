@@ -153,7 +153,7 @@ class RSAVersion(SigningVersion):
         try:
             return private.sign(
                 options.compute_digest(data),
-                self._select_signature_padding(options, is_new=True),
+                self._select_signature_padding(options, is_signing=True),
                 _select_prehash(options),
             )
         except ValueError:
@@ -166,7 +166,7 @@ class RSAVersion(SigningVersion):
             public.verify(
                 signature,
                 options.compute_digest(data),
-                self._select_signature_padding(options, is_new=False),
+                self._select_signature_padding(options, is_signing=False),
                 _select_prehash(options),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
             )
         except InvalidSignature:
@@ -175,18 +175,18 @@ class RSAVersion(SigningVersion):
             raise BadRequest(_describe_input_error(options)) from None
         return True
 
-    def _select_signature_padding(self, options: SignatureOptions, *, is_new: bool) -> padding.AsymmetricPadding:
+    def _select_signature_padding(self, options: SignatureOptions, *, is_signing: bool) -> padding.AsymmetricPadding:
         if options.scheme == "pkcs1v15":
             return padding.PKCS1v15()
         if options.scheme != "pss":
             raise BadRequest(f"unsupported rsa signature algorithm {options.scheme[:32]}")
         if options.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
-        longest = self.kind.bits // 8 - options.hash.digest_size - 2
-        if options.salt > longest:
+        salt_bytes_max = self.kind.bits // 8 - options.hash.digest_size - 2
+        if options.salt > salt_bytes_max:
             raise BadRequest(f"requested salt length {options.salt} is invalid")
         if options.salt == SALT_AUTO:
-            return padding.PSS(padding.MGF1(options.hash), longest if is_new else padding.PSS.AUTO)
+            return padding.PSS(padding.MGF1(options.hash), salt_bytes_max if is_signing else padding.PSS.AUTO)
         return padding.PSS(
             padding.MGF1(options.hash), options.hash.digest_size if options.salt == SALT_HASH else options.salt
         )
@@ -252,16 +252,19 @@ class ECDSAVersion(SigningVersion):
         if not options.is_jws:
             return signature
         r, s = utils.decode_dss_signature(signature)
-        return r.to_bytes(self._size, "big") + s.to_bytes(self._size, "big")
+        return r.to_bytes(self._coordinate_bytes, "big") + s.to_bytes(self._coordinate_bytes, "big")
 
     def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:
         """Return whether the ECDSA signature is valid."""
         public = cast("ec.EllipticCurvePublicKey", self.get_public_key())
         digest, algorithm = self._prepare_digest(data, options)
         if options.is_jws:
-            if len(signature) != 2 * self._size:
+            if len(signature) != 2 * self._coordinate_bytes:
                 return False
-            r, s = (int.from_bytes(part, "big") for part in (signature[: self._size], signature[self._size :]))
+            r, s = (
+                int.from_bytes(part, "big")
+                for part in (signature[: self._coordinate_bytes], signature[self._coordinate_bytes :])
+            )
             signature = utils.encode_dss_signature(r, s)
         else:
             try:
@@ -283,7 +286,7 @@ class ECDSAVersion(SigningVersion):
             raise BadRequest("key agreement between the two keys failed") from None
 
     @property
-    def _size(self) -> int:
+    def _coordinate_bytes(self) -> int:
         """Return the size of one coordinate in bytes."""
         curve = self.kind.curve
         return 0 if curve is None else (curve.key_size + 7) // 8
@@ -296,17 +299,17 @@ class ECDSAVersion(SigningVersion):
         """
         if options.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
-        algorithm = _BY_SIZE[self._size]
+        algorithm = _HASHES_BY_COORDINATE_BYTES[self._coordinate_bytes]
         digest = options.compute_digest(data)
-        if self._size < _P521_BYTES:
-            digest = digest[: self._size]
+        if self._coordinate_bytes < _P521_BYTES:
+            digest = digest[: self._coordinate_bytes]
         elif len(digest) > algorithm.digest_size:
             raise BadRequest(f"prehashed input is longer than {algorithm.digest_size} bytes")
         return digest.rjust(algorithm.digest_size, b"\x00"), ec.ECDSA(utils.Prehashed(algorithm))
 
 
 _P521_BYTES: Final = 66
-_BY_SIZE: Final[dict[int, hashes.HashAlgorithm]] = {
+_HASHES_BY_COORDINATE_BYTES: Final[dict[int, hashes.HashAlgorithm]] = {
     32: hashes.SHA256(),
     48: hashes.SHA384(),
     _P521_BYTES: hashes.SHA512(),

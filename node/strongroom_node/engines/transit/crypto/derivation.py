@@ -15,7 +15,7 @@ COUNTER_BYTES: Final = 32
 """Output size of the counter KDF. A cipher with a shorter key uses the leading bytes."""
 
 _SHA256: Final = hashes.SHA256()
-_COUNTER_END: Final = (8 * COUNTER_BYTES).to_bytes(4, "big")
+_COUNTER_LENGTH_FIELD: Final = (8 * COUNTER_BYTES).to_bytes(4, "big")
 
 
 def derive_key_bytes(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:
@@ -26,7 +26,7 @@ def derive_key_bytes(kdf: str, secret: bytes, context: bytes, size: int) -> byte
     """
     if kdf == HKDF:
         return hkdf.HKDF(_SHA256, size, None, context).derive(secret)
-    return compute_hmac_sha256(secret, b"\x00\x00\x00\x00" + context + _COUNTER_END)[:size]
+    return compute_hmac_sha256(secret, b"\x00\x00\x00\x00" + context + _COUNTER_LENGTH_FIELD)[:size]
 
 
 def derive_convergent_nonce(secret: bytes, plaintext: bytes, associated_data: bytes, size: int) -> bytes:

@@ -34,8 +34,10 @@ async def confirm(environment: ServiceEnvironment, settings: OktaSettings, calle
     response = await _call_api(environment, settings, "POST", f"{factor_path}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
-    until = environment.now() + CONFIRM_TIMEOUT_SECONDS
-    while (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < until:
+    deadline = environment.now() + CONFIRM_TIMEOUT_SECONDS
+    while (
+        (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < deadline
+    ):
         await environment.sleep(_POLL_SECONDS)
         response = await _call_api(environment, settings, "GET", f"{factor_path}/transactions/{transaction}")
     if result != "SUCCESS":
