@@ -97,6 +97,16 @@ async def test_periodic_work_opens_a_closed_namespace_when_it_is_due(node):
     assert (await node.request("read", "b/pki/cert/crl")).data["certificate"] != crl
 
 
+@pytest.mark.integration
+async def test_transit_key_is_rotated_in_a_namespace_without_other_due_work(node):
+    await node.request("update", "b/sys/mounts/transit", type="transit")
+    await node.request("update", "b/transit/keys/k", auto_rotate_period="1h")
+    for _ in range(3):
+        await run_due_work(node, 61)
+    await run_due_work(node, 3600)
+    assert (await node.request("read", "b/transit/keys/k")).data["latest_version"] == 2
+
+
 async def test_a_failing_namespace_is_postponed_and_others_continue(node):
     for prefix in ("a/", "b/"):
         await node.request("read", f"{prefix}accounts/creds")

@@ -15,6 +15,7 @@ from strongroom_node.engines.transit.engine import (
     put_new_version,
 )
 from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 
 PAGE_SIZE: Final = 64
 """Number of index entries read at a time."""
@@ -25,7 +26,7 @@ _log = structlog.get_logger("transit")
 async def rotate_due_keys(engine: TransitEngine) -> float:
     """Rotate every key that is due. A key that fails to rotate does not block the others.
 
-    Return when the first key is due, which is in the past if one has failed.
+    Return when the first key is due, in Unix seconds, which is in the past if one has failed.
     """
     now = engine.now()
     after = ""
@@ -33,7 +34,7 @@ async def rotate_due_keys(engine: TransitEngine) -> float:
         for entry in entries:
             await _rotate_key(engine, *parse_due_path(entry))
         after = entries[-1]
-    return min((parse_due_path(first)[0] for first in engine.view.walk(DUE, limit=1)), default=math.inf)
+    return min((parse_due_path(first)[0] / MICROSECONDS for first in engine.view.walk(DUE, limit=1)), default=math.inf)
 
 
 async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
