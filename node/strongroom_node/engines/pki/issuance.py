@@ -31,7 +31,7 @@ class SigningIssuer(msgspec.Struct, frozen=True):
     name: str
     issuer: LoadedIssuer
     signer: CASigner
-    signature_options: list[LoadedIssuer] = msgspec.field(name="way")
+    chain: list[LoadedIssuer] = msgspec.field(name="way")
     """The issuer's CA chain, from the issuer itself to its root."""
     addresses: CertificateURLs
     """The AIA, CRL and OCSP URLs, with their templates expanded."""

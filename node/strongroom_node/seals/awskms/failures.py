@@ -67,6 +67,6 @@ def _classify_error_response(error: exceptions.ClientError) -> SealError:
     if code in _WRONG_KEY_CODES:
         return UnwrapFailed(f"AWS KMS: {code}: the stored key was not wrapped by this key, or was changed")
     if code in _RETRYABLE_CODES or status == 429 or status >= 500:
-        return SealUnavailable(f"AWS returned {operation} with {code}")
+        return SealUnavailable(f"AWS failed {operation} with {code}")
     reason = _REASONS.get(code)
     return SealRefused(f"AWS rejected {operation}: {code}" + (f": {reason}" if reason else ""))

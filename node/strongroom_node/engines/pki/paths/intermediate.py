@@ -82,9 +82,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         require_unrevoked_issuer(tx, signing_issuer.name)
         put_certificate(tx, entries)
     await tx.commit()
-    data = build_certificate_data(
-        issued, issuer.pem, format_certificates(signing_issuer.signature_options), output_format
-    )
+    data = build_certificate_data(issued, issuer.pem, format_certificates(signing_issuer.chain), output_format)
     certificate_data = build_certificate_data(issued, issuer.pem, (), "der" if output_format == "der" else "pem")[
         "certificate"
     ]

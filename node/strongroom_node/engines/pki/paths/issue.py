@@ -188,7 +188,7 @@ async def _issue_certificate(
         signing_issuer.now,
     )
     if isinstance(decision, ApprovedRequest) and (
-        warnings := _list_constraint_warnings(signing_issuer.signature_options, decision.hosts)
+        warnings := _list_constraint_warnings(signing_issuer.chain, decision.hosts)
     ):
         decision = msgspec.structs.replace(decision, warnings=(*decision.warnings, *warnings))
     if request.get("dry_run", False):
@@ -240,9 +240,7 @@ def _build_response_data(
         signing_issuer, role, approved, public, (request.get("role", ""), _get_display_name(request)), verbatim
     )
     yield
-    chain = format_certificates(
-        signing_issuer.signature_options, without_roots=request.get("remove_roots_from_chain", False)
-    )
+    chain = format_certificates(signing_issuer.chain, without_roots=request.get("remove_roots_from_chain", False))
     data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, output_format)
     if block is not None:
         add_private_key(data, block, role.key_type, output_format)
