@@ -1,6 +1,7 @@
 """The plugin catalog and its pins, and the mounts of external plugins, whose records are carried unchanged."""
 
 import hashlib
+import stat
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -77,7 +78,8 @@ def _convert_executable(conversion: Conversion, item: Item, fields: JSONFields) 
     with omit_on_error("its name is reserved, or it has too many versions"):
         _get_catalog(conversion).update_in(item.tx, kind, name, partial(_add_version, version, executable))
     if _hash_file(conversion, command) != sha256:
-        item.report_change(f"it cannot run until plugin_directory has the file {command} with the SHA-256 {sha256}")
+        requirement = f"the regular file {command} with the SHA-256 {sha256}"
+        item.report_change(f"it cannot run until plugin_directory has {requirement}")
 
 
 def _add_version(version: str, executable: Executable, before: Registration) -> Registration:
@@ -96,11 +98,14 @@ def _convert_pin(conversion: Conversion, item: Item, fields: JSONFields) -> None
 
 
 def _hash_file(conversion: Conversion, name: str) -> str:
-    """Return the SHA-256 of a file in the new server's plugin directory, or "" if there is none."""
+    """Return the SHA-256 of a regular file in the new server's plugin directory, or "" if there is none."""
     if not conversion.config.plugin_directory:
         return ""
+    path = Path(conversion.config.plugin_directory, name)
     try:
-        with Path(conversion.config.plugin_directory, name).open("rb") as file:
+        if not stat.S_ISREG(path.lstat().st_mode):  # unlike Vault, the host follows no symbolic link
+            return ""
+        with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except (OSError, ValueError):
         return ""

@@ -70,3 +70,17 @@ async def test_plugin_that_cannot_run_here_is_omitted_with_its_mounts(tmp_path):
             "sys/plugins/catalog/secret/shop/v2.0.0": "plugins do not run in containers",
             "sys/plugins/pins/secret/shop": "its version is not in the catalog",
         }
+
+
+async def test_symbolic_link_counts_as_missing_and_a_deregistered_database_plugin_is_not_registered_again(tmp_path):
+    for name in ("retired", "mssql-database-plugin"):
+        (tmp_path / name).write_bytes(b"binary")
+    (tmp_path / "shop").symlink_to("retired")
+    storage = SourceStorage()
+    register(storage, "shop")
+    mount = storage.namespace("team").mount("db/", "database")
+    for name in ("retired", "mssql-database-plugin"):
+        mount.put(f"config/{name}", {"plugin_name": name, "connection_details": {}})
+    async with taken_over(storage, tmp_path, f'plugin_directory = "{tmp_path}"') as node:
+        assert list(node.core.components.plugins.external.load_all("database")) == ["mssql-database-plugin"]
+        assert "cannot run until" in list_reasons(node.report, "changed")["sys/plugins/catalog/secret/shop"]

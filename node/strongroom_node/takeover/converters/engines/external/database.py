@@ -74,7 +74,9 @@ def _select_external_version(mount: SourceMount, record: Record) -> str | None:
         version = fields.text("plugin_version")
     except FormatInvalid:
         return None  # the connection's item reports it
-    return adopt_plugin(mount.namespace, "database", name, version, has_builtin=name in registry.list_names())
+    has_builtin = name in registry.list_names()
+    was_external = not name.endswith("-database-plugin")  # otherwise a deregistered plugin would run again
+    return adopt_plugin(mount.namespace, "database", name, version, has_builtin=has_builtin, was_external=was_external)
 
 
 def _convert_connection(
