@@ -67,6 +67,8 @@ def _check_file(settings: HostSettings, binary: PluginBinary, descriptor: int) -
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode):
         raise PluginUnavailable(binary.name, "its command is not a regular file")
+    if not status.st_mode & 0o111:
+        raise PluginUnavailable(binary.name, "its file is not executable")
     _check_permissions(settings, binary, status, "its file")
     with open(descriptor, "rb", buffering=0, closefd=False) as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()

@@ -75,9 +75,18 @@ class PluginHost:
         self._failures: dict[PluginBinary, _Failure] = {}
         self._start_locks: WeakValueDictionary[PluginBinary, asyncio.Lock] = WeakValueDictionary()
         self._stop_count = 0
+        self._reload_count = 0
 
     async def open(self, binary: PluginBinary, owner: str) -> PluginInstance:
         """Return a new instance, in a shared process if possible. Raises NotActive or PluginUnavailable."""
+        reload_count = self._reload_count
+        instance = await self._open_instance(binary, owner)
+        if reload_count != self._reload_count:  # the reload missed it, and its binary may no longer be allowed
+            await instance.close()
+            raise PluginUnavailable(binary.name, "plugins were reloaded while it started; retry the request")
+        return instance
+
+    async def _open_instance(self, binary: PluginBinary, owner: str) -> PluginInstance:
         async with self._start_locks.setdefault(binary, asyncio.Lock()):
             term = self._get_term()
             if term is None:
@@ -115,6 +124,7 @@ class PluginHost:
 
     async def reload(self, select: Callable[[PluginInstance], bool]) -> int:
         """Close the selected instances and return their number. Their users get new processes, without a backoff."""
+        self._reload_count += 1
         selected = []
         for usage in self._processes.values():
             if usage.term is not None and (instances := list(filter(select, usage.instances))):

@@ -5,6 +5,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from structlog.testing import capture_logs
 from support.fakes.plugin import install_fake_plugin
 from support.harness.node import running_node
 from support.harness.plugins import list_plugin_processes
@@ -21,6 +22,7 @@ from strongroom_node.plugin_host.backend.messages import (
     PluginAuth,
     PluginResponse,
     PluginSecret,
+    PluginWrapInfo,
     RequestReply,
     StorageEntry,
 )
@@ -126,6 +128,18 @@ async def test_login_is_limited_like_that_of_a_built_in_method(node):
     assert isinstance(await node.expect_error("update", "auth/token/renew-self", auth.client_token), BadRequest)
 
 
+async def test_raw_body_is_wrapped_and_the_shorter_wrapping_ttl_applies(node):
+    raw = {"http_status_code": 200, "http_content_type": "text/plain", "http_raw_body": "a secret"}
+    for requested_ttl, plugin_ttl, ttl in [(60, 0, 60), (0, 30, 30), (60, 30, 30), (20, 30, 20)]:
+        reply = encode_reply(data=json.dumps(raw), wrap_info=PluginWrapInfo(plugin_ttl * NANOSECONDS))
+        request = Request(Operation.READ, "fake/key", token="root", data={"reply": reply}, wrap_ttl=requested_ttl)
+        response = await node.core.dispatcher.handle(request)
+        assert (response.raw, response.data) == (None, None)
+        assert response.wrap_info.ttl == ttl
+    unwrapped = await node.request("update", "sys/wrapping/unwrap", response.wrap_info.token)
+    assert json.loads(unwrapped.raw.body)["data"] == raw
+
+
 async def test_garbage_and_a_hanging_handler_fail_only_their_request(node, monkeypatch):
     pid = (await node.request("read", "fake/describe")).data["pid"]
     monkeypatch.setattr(rpc, "MESSAGE_BYTES_MAX", 10_000)
@@ -145,8 +159,10 @@ async def test_garbage_and_a_hanging_handler_fail_only_their_request(node, monke
         with pytest.raises(PluginUnavailable, match="already in flight"):
             await node.request("read", "fake/describe")
     await node.request("update", "sys/mounts/broken", type="fake", options={"setup_error": "no licence"})
-    with pytest.raises(PluginUnavailable, match="its setup failed: no licence"):
-        await node.request("read", "broken/describe")
+    with capture_logs() as records:
+        errors = [await node.expect_error("read", "broken/describe", token="") for _ in range(2)]
+    assert {str(error) for error in errors} == {'plugin "fake" is unavailable: its setup failed; see the server\'s log'}
+    assert "no licence" in str(records)
     assert (await node.request("read", "fake/describe")).data["pid"] == pid
 
 

@@ -25,6 +25,7 @@ BINARY = PluginBinary("fake", "secret", "fake", "")
         ({"sha256": "0" * 64}, "checksums did not match"),
         ({"command": "missing"}, "No such file"),
         ({"command": "link"}, "symbolic link"),
+        ({"command": "plain"}, "not executable"),
         ({"command": "fifo"}, "not a regular file"),
         ({"command": ".."}, "not a regular file"),
         ({"command": "./fake"}, "directly in plugin_directory"),
@@ -33,6 +34,7 @@ BINARY = PluginBinary("fake", "secret", "fake", "")
 def test_only_a_regular_file_with_the_registered_checksum_is_opened(tmp_path, change, reason):
     binary, settings = install_script(tmp_path, "text"), HostSettings(str(tmp_path))
     (tmp_path / "link").symlink_to("fake")
+    (tmp_path / "plain").write_text("text")
     os.mkfifo(tmp_path / "fifo")
     os.close(open_verified(settings, binary))
     with pytest.raises(PluginUnavailable, match=reason):
@@ -137,6 +139,12 @@ def test_invalid_login_is_rejected(fields):
 @pytest.mark.parametrize("document", [None, [], {"paths": {"/a": 1}}, {"paths": {"/a": {"get": 1}}}])
 def test_malformed_openapi_document_describes_nothing(document):
     assert parse_document(json.dumps(document).encode()) == ({}, {})
+
+
+@pytest.mark.parametrize("url", ["/../sys/seal", "/a/%2E%2e/b", "/..\\sys"])
+def test_openapi_path_cannot_lead_out_of_its_mount(url):
+    items, _ = parse_document(json.dumps({"paths": {url: {"post": {}}, "/a/{name}": {"post": {}}}}).encode())
+    assert list(items) == ["/a/{name}"]
 
 
 def test_ui_reads_only_records_and_lists_of_a_plugin_unasked():

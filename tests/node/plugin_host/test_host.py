@@ -104,6 +104,15 @@ async def test_process_is_shared_and_ends_with_its_last_instance(host, tmp_path)
     await wait_until(lambda: not list_plugin_processes(tmp_path))
 
 
+async def test_reload_also_ends_a_plugin_that_is_starting(host, tmp_path):
+    opening = asyncio.create_task(host.open(install_fake_plugin(tmp_path), "mount"))
+    await asyncio.sleep(0)
+    await host.reload(lambda _: True)
+    with pytest.raises(PluginUnavailable, match="reloaded"):
+        await opening
+    await wait_until(lambda: not list_plugin_processes(tmp_path))
+
+
 async def test_frozen_process_is_killed_after_a_timeout(host, tmp_path, monkeypatch):
     monkeypatch.setattr(process_module, "HEALTH_TIMEOUT_SECONDS", 0.05)
     instance = await host.open(install_fake_plugin(tmp_path), "mount")

@@ -32,6 +32,9 @@ from strongroom_storage.errors import StorageError
 SETUP_RETRY_SECONDS: Final = 1.0
 """The delay after a failed setup. Each attempt may start a process, and needs no token."""
 
+_SETUP_FAILED: Final = "its setup failed; see the server's log"
+"""The plugin's own text may quote its settings, and the caller is not authenticated yet."""
+
 _USER_ERROR: Final = 1
 _UNSUPPORTED_PATH: Final = 6
 
@@ -68,16 +71,10 @@ class PluginEngine(Engine):
         self._find_binary = find_binary
         self._backend: _Backend | None = None
         self._setup_lock = asyncio.Lock()
-        self._setup_failure = (0.0, "")
-        """When the next setup may start, in monotonic seconds, and why the last one failed."""
+        self._setup_retry_at = 0.0
+        """When the next setup may start, in monotonic seconds."""
         self._user_count = 0
         self._is_closed = False
-
-    @property
-    def running_binary(self) -> PluginBinary | None:
-        """Return what this node runs for the mount, or None."""
-        backend = self._backend
-        return backend.instance.binary if backend is not None and backend.instance.is_alive else None
 
     # --- lifecycle
 
@@ -110,16 +107,19 @@ class PluginEngine(Engine):
             if self._backend is not None and self._backend.instance.is_alive:
                 return self._backend
             await self._release_backend()
-            retry_at, reason = self._setup_failure
-            if time.monotonic() < retry_at:
-                raise PluginUnavailable(self._name, reason)
-            instance = await self._host.open(self._find_binary(self.mount), self.mount.accessor)
+            if time.monotonic() < self._setup_retry_at:
+                raise PluginUnavailable(self._name, _SETUP_FAILED)
+            try:
+                binary = self._find_binary(self.mount)
+            except BadRequest as error:  # as an outage, so that revocations do not use up their attempts
+                raise PluginUnavailable(self._name, "; ".join(error.messages)) from None
+            instance = await self._host.open(binary, self.mount.accessor)
             try:
                 self._backend = await self._set_up(instance)
             except (PluginUnavailable, PluginFailed, PluginCallRejected) as error:
                 _log.error("plugin setup failed", plugin=self._name, path=self.mount.path, reason=error.reason)
-                self._setup_failure = time.monotonic() + SETUP_RETRY_SECONDS, error.reason
-                raise PluginUnavailable(self._name, error.reason) from None
+                self._setup_retry_at = time.monotonic() + SETUP_RETRY_SECONDS
+                raise PluginUnavailable(self._name, _SETUP_FAILED) from None
             finally:
                 if self._backend is None:
                     await instance.close()
@@ -185,7 +185,8 @@ class PluginEngine(Engine):
                 return None
             if request.operation is Operation.LIST:
                 responses.require_key_list(self._name, data)
-            response = responses.build_response(self._name, message, data)
+            response = responses.build_response(self._name, message, data, wrap_ttl=request.wrap_ttl)
+            request.wrap_ttl = request.wrap_ttl and response.wrap_ttl  # the wrapper prefers the request's TTL
             if message.auth is not None:
                 if not (is_login and self.mount.is_auth):
                     raise PluginFailed(self._name, "only a login path of an auth method may return a token")

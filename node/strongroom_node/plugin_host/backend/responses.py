@@ -86,16 +86,22 @@ def decode_data(name: str, reply: messages.RequestReply, *, is_login: bool = Fal
     return data
 
 
-def build_response(name: str, message: messages.PluginResponse, data: dict[str, Any] | None) -> Response:
-    """Convert a response without its secret and its login. The pipeline removes the headers that are not allowed."""
+def build_response(
+    name: str, message: messages.PluginResponse, data: dict[str, Any] | None, *, wrap_ttl: float = 0.0
+) -> Response:
+    """Convert a response without its secret and its login. The pipeline removes the headers that are not allowed.
+
+    `wrap_ttl` is the client's; the plugin may shorten it. A raw body that must be wrapped stays in the data, because
+    the pipeline would return it unwrapped.
+    """
     response = Response(data=data, warnings=[sanitize_text(text) for text in message.warnings[:WARNINGS_MAX]])
     response.headers = {header: ", ".join(values.values) for header, values in message.headers.items()}
-    if message.wrap_info is not None:
-        response.wrap_ttl = _to_seconds(message.wrap_info.ttl)
+    plugin_wrap_ttl = 0.0 if message.wrap_info is None else _to_seconds(message.wrap_info.ttl)
+    response.wrap_ttl = min(filter(None, (wrap_ttl, plugin_wrap_ttl)), default=0.0)
     if message.redirect:
         response.raw = EncodedResponse(307, content_type="")
         response.headers["Location"] = message.redirect
-    elif data and "http_status_code" in data:
+    elif data and "http_status_code" in data and not response.wrap_ttl:
         response.raw = _build_raw_response(name, data)
         response.headers |= {header: str(data[key]) for key, header in _RAW_HEADERS.items() if key in data}
     if not all(map(_HEADER_VALUE.fullmatch, response.headers.values())):

@@ -1,6 +1,7 @@
 """Add the OpenAPI documents that external plugins generate to the node's document. Their content is untrusted."""
 
 import asyncio
+import re
 from contextlib import suppress
 from typing import Any, Final
 
@@ -14,6 +15,8 @@ LOAD_TIMEOUT_SECONDS: Final = 5.0
 """A plugin that takes longer is left out, so that it does not delay the other mounts' description further."""
 
 _VERBS: Final = ("get", "post", "patch", "delete")
+_PARENT_SEGMENT: Final = re.compile(r"(?:\.|%2e){2}", re.IGNORECASE)
+"""A browser resolves it, so the web UI would send a form with the user's token to a path outside the mount."""
 
 
 async def load_documents(components: Components, mount_paths: tuple[str, ...]) -> dict[str, bytes]:
@@ -36,6 +39,7 @@ def parse_document(data: bytes) -> tuple[dict[str, dict[str, Any]], dict[str, di
     try:
         document = msgspec.json.decode(data)
         items = msgspec.convert(document["paths"], dict[str, dict[str, Any]])
+        items = {url: item for url, item in items.items() if not _PARENT_SEGMENT.search(url)}
         schemas = msgspec.convert((document.get("components") or {}).get("schemas") or {}, dict[str, dict[str, Any]])
         for url, item in items.items():
             item["parameters"] = list(item.get("parameters") or ())
