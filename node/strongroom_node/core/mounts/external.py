@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.plugin_host.instance import PluginInstance
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_storage.transaction import Transaction
@@ -142,6 +142,16 @@ class ExternalCatalog:
         if version not in registration.versions:
             raise _build_missing_error(name, version)
         return registration.versions[version].to_binary(kind, name, version)
+
+    async def inspect(self, binary: PluginBinary) -> str:
+        """Run a plugin briefly, and return its version. Raises BadRequest if it fails, or is of another kind."""
+        try:
+            description = await self.host.inspect(binary)
+        except RequestError as error:
+            raise BadRequest(*error.messages) from error
+        if description.kind != binary.kind:
+            raise BadRequest(f'plugin "{binary.name}" has the type "{description.kind}": register it under that type')
+        return description.version
 
     async def open(self, kind: str, name: str, version: str, owner: str) -> PluginInstance:
         """Start a plugin, or share its process. `owner` is the accessor of the mount that uses it."""

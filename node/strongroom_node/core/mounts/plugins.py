@@ -9,7 +9,7 @@ from strongroom_node.engines import registry as engine_registry
 from strongroom_node.plugin_host.backend.declaration import declare_backend
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.scope import Scope
@@ -68,11 +68,7 @@ class PluginCatalog:
     async def check_runnable(self, mount: Mount) -> None:
         """Raise BadRequest if the plugin of an external mount does not start."""
         if mount.is_external:
-            binary = self.find_binary(mount)
-            try:
-                await self.external.host.inspect(binary)
-            except RequestError as error:
-                raise BadRequest(*error.messages) from error
+            await self.external.inspect(self.find_binary(mount))
 
     async def restart_external(self, kind: str, name: str) -> None:
         """Close all instances of an external plugin, in every namespace. Each is started again on its next use."""

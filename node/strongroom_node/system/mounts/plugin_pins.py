@@ -67,7 +67,9 @@ async def _change_pin(
     """Store a changed pin and restart the plugin, so that mounts run the version that they report."""
     plugins = engine.components.plugins
     before = plugins.external.get(kind, name) or Registration()
-    if change(before) != before:
+    if (after := change(before)) != before:
+        if version := after.pinned_version:  # a version that does not start would stop every mount at once
+            await plugins.external.inspect(after.versions[version].to_binary(kind, name, version))
         await plugins.external.update(kind, name, change)
         await plugins.restart_external(kind, name)
     return Response()

@@ -9,6 +9,7 @@ import msgspec
 
 from strongroom_node.core.mounts.external import (
     KINDS,
+    ExternalCatalog,
     Registration,
     is_builtin_version,
     is_valid_name,
@@ -16,8 +17,7 @@ from strongroom_node.core.mounts.external import (
     rank_version,
 )
 from strongroom_node.plugin_host.binary import PluginBinary
-from strongroom_node.plugin_host.host import PluginHost
-from strongroom_node.sdk.errors import BadRequest, RequestError, RootNamespaceOnly
+from strongroom_node.sdk.errors import BadRequest, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, StringList, Text, Unsupported
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
@@ -130,14 +130,14 @@ def _parse_binary(request: Request) -> PluginBinary:
     )
 
 
-async def _apply_reported_version(host: PluginHost, binary: PluginBinary) -> tuple[PluginBinary, str]:
+async def _apply_reported_version(catalog: ExternalCatalog, binary: PluginBinary) -> tuple[PluginBinary, str]:
     """Run a plugin, and return it with the version that it reports, and a warning if it does not run.
 
     As in Vault, such a plugin can be registered, because its file may be replaced afterwards.
     """
     try:
-        reported = normalize_version((await host.inspect(binary)).version)
-    except RequestError as error:
+        reported = normalize_version(await catalog.inspect(binary))
+    except BadRequest as error:
         return binary, f"the plugin is registered, but does not run: {'; '.join(error.messages)}"
     if reported and binary.version and reported != binary.version:
         raise BadRequest(
@@ -157,7 +157,7 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
         raise BadRequest("could not set plugin, plugin directory is not configured: set plugin_directory")
     if not await engine.system.run_blocking(os.path.isfile, f"{directory}/{binary.command}"):
         raise BadRequest(f'error while validating the command path: plugin_directory has no file "{binary.command}"')
-    binary, warning = await _apply_reported_version(catalog.host, binary)
+    binary, warning = await _apply_reported_version(catalog, binary)
     before = catalog.get(binary.kind, binary.name) or Registration()
     patterns = request.get("allowed_namespaces")
     allowed = None if patterns is None else tuple(pattern.strip("/") for pattern in patterns)

@@ -9,7 +9,8 @@ from strongroom_node.engines.kv.catalog import is_kv_mount
 from strongroom_node.plugin_host.binary import HostSettings
 from strongroom_node.plugin_host.errors import PluginUnavailable
 from strongroom_node.plugin_host.host import PluginDescription
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RootNamespaceOnly
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RootNamespaceOnly, SystemUnreachable
+from strongroom_node.sdk.request import Operation, Request
 
 ENTRY = {"command": "shop", "sha256": "ab" * 32}
 CATALOG = "sys/plugins/catalog/secret"
@@ -94,6 +95,28 @@ async def test_mount_gets_the_latest_version_until_it_is_tuned_or_pinned(node):
     assert "pinned version" in str(await node.expect_error("delete", f"{CATALOG}/shop", version="1.10"))
     await node.request("delete", "sys/plugins/pins/secret/shop")
     assert await read_versions(node, "sys/mounts/a") == ("v1.9.0", "v1.9.0")
+
+
+async def test_version_that_does_not_start_cannot_be_pinned(node):
+    await node.request("update", f"{CATALOG}/shop", **ENTRY, version="2", args=["broken"])
+    error = await node.expect_error("update", "sys/plugins/pins/secret/shop", version="2")
+    assert isinstance(error, BadRequest)
+    assert "it exited" in str(error)
+    assert (await node.request("read", "sys/plugins/pins")).data["pinned_versions"] == []
+
+
+async def test_plugin_of_another_kind_is_registered_with_a_warning_and_cannot_be_mounted(node):
+    response = await node.request("update", "sys/plugins/catalog/auth/shop", **ENTRY)
+    assert 'has the type "secret"' in response.warnings[0]
+    assert 'has the type "secret"' in str(await node.expect_error("update", "sys/auth/shop", type="shop"))
+
+
+async def test_revocation_for_a_deregistered_plugin_is_an_outage_that_uses_no_attempt(node):
+    await node.request("update", f"{CATALOG}/shop", **ENTRY)
+    await node.request("update", "sys/mounts/a", type="shop")
+    await node.request("delete", f"{CATALOG}/shop")
+    with pytest.raises(SystemUnreachable, match="not found in the catalog"):
+        await node.core.components.router.find("a/").engine.revoke_secret(Request(Operation.REVOKE, "a/creds"))
 
 
 async def test_override_serves_only_new_mounts_which_never_become_built_in(node):
