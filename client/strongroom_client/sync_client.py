@@ -178,7 +178,7 @@ class SyncClient:
             settings = settings._replace(timeout_seconds=timeout_seconds)
         target = self._endpoint.locate(request)
         connection, proxy_headers = open_connection(target, settings, self._load_tls)
-        where = target.origin_form if proxy_headers is None else request.url
+        request_target = target.origin_form if proxy_headers is None else request.url
         headers = {
             **self._endpoint.authorize(target),
             **request.headers,
@@ -187,9 +187,9 @@ class SyncClient:
         }
         try:
             if upload is None:
-                connection.request(request.method, where, body=request.body, headers=headers)
+                connection.request(request.method, request_target, body=request.body, headers=headers)
             else:
-                _upload(connection, request.method, where, upload, headers)
+                _upload(connection, request.method, request_target, upload, headers)
             return connection.getresponse()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
@@ -222,12 +222,16 @@ def build_api_error(request: Request, response: Response) -> APIError:
 
 
 def _upload(
-    connection: http.client.HTTPConnection, method: str, where: str, upload: BinaryIO, headers: Mapping[str, str]
+    connection: http.client.HTTPConnection,
+    method: str,
+    request_target: str,
+    upload: BinaryIO,
+    headers: Mapping[str, str],
 ) -> None:
     """Upload a file. A server that rejects it may disconnect early, but its response can still be read."""
     connection.blocksize = UPLOAD_BYTES
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-        connection.request(method, where, body=upload, headers=headers)
+        connection.request(method, request_target, body=upload, headers=headers)
 
 
 def iter_chunks(read: Callable[[], bytes]) -> Iterator[bytes]:

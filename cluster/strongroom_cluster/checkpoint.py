@@ -39,7 +39,7 @@ def list_checkpoints(directory: Path) -> dict[int, Path]:
 class Checkpointer:
     """Creates a checkpoint when the journal has grown by half the store's size, at least 64 MiB and `entries_min`.
 
-    This limits copying to two bytes per byte written. `pace` tracks the journal's sync latency. Use this class only on
+    This limits copying to two bytes per byte written. `sync_speed` tracks the journal's syncs. Use this class only on
     the event loop's thread.
     """
 

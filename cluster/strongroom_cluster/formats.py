@@ -39,7 +39,7 @@ def build_alpn_protocols(name: str) -> dict[str, int]:
 def encode_for_oldest_format(message: WireMessage, message_formats: Mapping[type[WireMessage], int]) -> bytes | None:
     """Encode a message for the first release, or return None if that release lacks the message type.
 
-    `known` maps each type to the number of fields that it had in that release.
+    `message_formats` maps each type to the number of fields that it had in that release.
     """
     if type(message) not in message_formats:
         return None

@@ -20,7 +20,7 @@ GENERATION_CLASSES: Final = {
     b"identity/": b"identity",
     b"sys/quota/": b"quota",
     b"core/config/": b"config",
-    # The keys of the barrier, which another node may have changed (`Keys.refresh`).
+    # The keys of the barrier, which another node may have changed (`BarrierKeys.refresh`).
     b"core/keyring": b"keys",
     b"core/seal": b"keys",
     b"core/recovery": b"keys",

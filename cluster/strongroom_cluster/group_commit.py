@@ -57,7 +57,7 @@ class GroupCommit:
         self._queued_bytes = 0
         self._is_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
-        self._expected = 0  # writes in flight or queued when the last command completed
+        self._expected_batch_size = 0  # writes in flight or queued when the last command completed
         self._batch_wait_seconds = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
         self._last_future = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
@@ -84,22 +84,22 @@ class GroupCommit:
             raise NotActive("this node is not active")
         if self._log.is_full:
             raise LogFull(self._describe_shortage())
-        changes = CURRENT_WRITES.get()
-        if changes is not None:
-            if changes.era != self._log.era:
+        request_writes = CURRENT_WRITES.get()
+        if request_writes is not None:
+            if request_writes.era != self._log.era:
                 raise LogBusy("a snapshot was restored meanwhile; nothing was written")
-            changes.record_visible_writes(self._last_future)
+            request_writes.record_visible_writes(self._last_future)
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         """Queue one transaction. See `strongroom_storage.log.WriteLog`."""
         future = WriteFuture()
-        changes = CURRENT_WRITES.get()
-        if changes is not None:
-            changes.track_write(future)
-            if changes.request:
-                operations = [*operations, build_request_tag(changes.request, len(operations))]
+        request_writes = CURRENT_WRITES.get()
+        if request_writes is not None:
+            request_writes.track_write(future)
+            if request_writes.request:
+                operations = [*operations, build_request_tag(request_writes.request, len(operations))]
         if self._failure is not None:
             future.fail(LogFailed("the log has failed; this node accepts no more writes"))
             return future
@@ -138,7 +138,7 @@ class GroupCommit:
         """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
         if self._is_scheduled:
             return
-        if len(self._queue) >= self._expected or self._queued_bytes >= BATCH_BYTES_MAX:
+        if len(self._queue) >= self._expected_batch_size or self._queued_bytes >= BATCH_BYTES_MAX:
             self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self._propose_batch)
         elif self._timer is None:
@@ -177,7 +177,7 @@ class GroupCommit:
 
     def _resolve_batch(self, batch: list[_QueuedWrite], proposal: asyncio.Future[int]) -> None:
         self._is_proposed = False
-        self._expected = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
+        self._expected_batch_size = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
         self._batch_wait_seconds = min((self._clock() - self._proposed_at) * _BATCH_WAIT_FACTOR, BATCH_WAIT_SECONDS_MAX)
         error = proposal.exception()
         if error is None:

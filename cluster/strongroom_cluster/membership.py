@@ -21,7 +21,7 @@ MEMBERS_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 253  # a node ID is a DNS name in a certificate
 _FORMAT: Final = 1
 _FORMAT_WITH_GENERATION: Final = 2  # adds the generation
-_FORMAT_RAISED: Final = 3  # adds the format that all members read, if newer than the first release's
+_FORMAT_WITH_COMMON_FORMAT: Final = 3  # adds the format that all members read, if newer than the first release's
 
 
 class MembersInvalid(ClusterError):
@@ -122,7 +122,7 @@ def encode_members(members: Members) -> bytes:
     """Encode a configuration for the log. Equal configurations produce equal bytes."""
     nodes = [_to_sorted_pairs(members.voters), _to_sorted_pairs(members.learners)]
     if members.format > OLDEST_FORMAT:
-        return codec.pack([_FORMAT_RAISED, *nodes, members.generation, members.format])
+        return codec.pack([_FORMAT_WITH_COMMON_FORMAT, *nodes, members.generation, members.format])
     if members.generation:
         return codec.pack([_FORMAT_WITH_GENERATION, *nodes, members.generation])
     return codec.pack([_FORMAT, *nodes])
@@ -144,7 +144,7 @@ def decode_members(data: bytes) -> Members:
         ):
             return Members(dict(voters), dict(learners), generation)
         case [version, list(voters), list(learners), int(generation), int(common_format)] if (
-            version == _FORMAT_RAISED
+            version == _FORMAT_WITH_COMMON_FORMAT
             and _are_pairs(voters)
             and _are_pairs(learners)
             and generation >= 0 < common_format

@@ -20,7 +20,7 @@ APPLIED_POLL_SECONDS: Final = 0.01
 class MirrorLog:
     """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
-    `request_index` returns the writer's era once the writer has proved its state current, or raises ProposalRejected.
+    `request_index` returns the writer's era once the writer has obtained a read index, or raises ProposalRejected.
     `get_standalone_era` returns the era in which no such call is needed because no other node can acknowledge writes,
     or -1. An era is trusted only if `request_index` has confirmed it since the file was opened; otherwise it may belong
     to another file.
@@ -51,7 +51,7 @@ class MirrorLog:
         return self._machine.applied_index
 
     async def read_index(self) -> int:
-        """Catch up with all acknowledged writes. Raises ProposalRejected if the writer cannot prove freshness."""
+        """Catch up with all acknowledged writes. Raises ProposalRejected if the writer has no read index."""
         if self._get_standalone_era() != self.era or self.era < 0:
             await self._confirm_era()
         self.poll_changes()
@@ -62,16 +62,16 @@ class MirrorLog:
 
     async def _confirm_era(self) -> None:
         """Confirm freshness with the writer. A reopened file needs the same era before and after it was opened."""
-        read_index = await self._request_index()
-        if read_index == self.era:
+        writer_era = await self._request_index()
+        if writer_era == self.era:
             return
         async with self._reopen_lock:
-            while read_index != self.era:
+            while writer_era != self.era:
                 self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
-                before, read_index = read_index, await self._request_index()
-                if read_index == before:
-                    self.era = read_index
+                before, writer_era = writer_era, await self._request_index()
+                if writer_era == before:
+                    self.era = writer_era
                     self.poll_changes()
                     for listener in self.on_replaced:
                         listener()

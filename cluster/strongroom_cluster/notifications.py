@@ -19,8 +19,8 @@ class LogNotifier:
         self.on_full: list[Callable[[], None]] = []
         self._applied_index = 0
         self._leadership: tuple[LeadershipState, str | None] = (LeadershipState.STANDBY, None)
-        self._changes: list[asyncio.Future[None]] = []
-        self._indexes: list[tuple[int, asyncio.Future[None]]] = []
+        self._change_waiters: list[asyncio.Future[None]] = []
+        self._index_waiters: list[tuple[int, asyncio.Future[None]]] = []
 
     def set_state(self, state: LeadershipState) -> None:
         """Set the state and notify the listeners. The failed state is final."""
@@ -45,8 +45,8 @@ class LogNotifier:
         self._leadership = leadership
         for listener in self.on_leader if has_leader_changed else ():
             listener(leader)
-        changes, self._changes = self._changes, []
-        for waiter in changes:
+        waiters, self._change_waiters = self._change_waiters, []
+        for waiter in waiters:
             if not waiter.done():
                 waiter.set_result(None)
 
@@ -63,29 +63,29 @@ class LogNotifier:
                 listener(index)
         except Exception as error:  # noqa: BLE001  -- see above
             fail(error)
-        if self._indexes:
-            for awaited_index, waiter in self._indexes:
+        if self._index_waiters:
+            for awaited_index, waiter in self._index_waiters:
                 if awaited_index <= index and not waiter.done():
                     waiter.set_result(None)
-            self._indexes = [pair for pair in self._indexes if pair[0] > index]
+            self._index_waiters = [pair for pair in self._index_waiters if pair[0] > index]
 
     async def wait_for_change(self, seconds: float) -> None:
         """Wait up to `seconds` for the leader or the state to change."""
         changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._changes.append(changed)
+        self._change_waiters.append(changed)
         await asyncio.wait([changed], timeout=seconds)
         if not changed.done():
-            self._changes.remove(changed)
+            self._change_waiters.remove(changed)
             changed.cancel()
 
     async def wait_for_index(self, index: int, seconds: float) -> None:
         """Wait up to `seconds` for `index`, which must not be applied yet, to be applied."""
         applied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         entry = (index, applied)
-        self._indexes.append(entry)
+        self._index_waiters.append(entry)
         await asyncio.wait([applied], timeout=seconds)
         if not applied.done():
-            self._indexes.remove(entry)
+            self._index_waiters.remove(entry)
             applied.cancel()
 
 

@@ -3,7 +3,7 @@
 from collections import deque
 from typing import Final
 
-SYNCS_REMEMBERED: Final = 256
+WINDOW_SYNCS: Final = 256
 # An inline sync blocks the loop for its duration, while a thread handoff costs 0.1 ms even if the sync is instant. The
 # mean detects a slow disk without reacting to a busy machine, where an occasional sync waits milliseconds for a CPU.
 MEAN_SECONDS_MAX: Final = 0.002
@@ -17,17 +17,17 @@ class SyncSpeed:
 
     def __init__(self) -> None:
         self.is_shared = False
-        self._seconds: deque[float] = deque(maxlen=SYNCS_REMEMBERED)
+        self._seconds: deque[float] = deque(maxlen=WINDOW_SYNCS)
         self._total = 0.0
 
     @property
     def is_slow(self) -> bool:
         """Return whether the next sync should run on a thread."""
-        return self.is_shared or self._total > MEAN_SECONDS_MAX * SYNCS_REMEMBERED
+        return self.is_shared or self._total > MEAN_SECONDS_MAX * WINDOW_SYNCS
 
     def record_sync(self, seconds: float) -> None:
         """Record the duration of a sync."""
-        if len(self._seconds) == SYNCS_REMEMBERED:
+        if len(self._seconds) == WINDOW_SYNCS:
             self._total -= self._seconds[0]
         self._seconds.append(seconds)
         self._total += seconds

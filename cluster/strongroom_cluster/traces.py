@@ -1,6 +1,6 @@
 """Determine from the log what a forwarded request has written. Pure.
 
-The active node tags ("signs") each transaction of a forwarded request with a final operation: the deletion of a key
+The active node tags each transaction of a forwarded request with a final operation: the deletion of a key
 that never exists and that contains the request ID. This changes no store, on any version, and persists nothing. The
 standby sees the tag when it applies the entry.
 

@@ -23,8 +23,8 @@ _APPLIED: Final = Struct(">QQ")
 _BATCH_RECORDS: Final = 256
 _BATCH_BYTES: Final = 4 << 20
 _IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
-_IMPORTED: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
-"""The beginnings of the names that an import creates before its marker."""
+_IMPORT_NAME_PREFIXES: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
+"""The prefixes of the file names that an import creates before its marker."""
 
 _ROSTER_PREFIX: Final = b"core/raft/nodes/"
 """The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
@@ -91,7 +91,7 @@ def require_empty_directory(path: Path) -> None:
 
 def _list_unfinished_import(path: Path) -> list[str]:
     """Return the names that an unfinished import has left. Its directory identifies the others, so it is last."""
-    names = [entry.name for entry in path.iterdir() if entry.name.startswith(_IMPORTED)]
+    names = [entry.name for entry in path.iterdir() if entry.name.startswith(_IMPORT_NAME_PREFIXES)]
     return sorted(names, key=lambda name: name == IMPORT_DIRECTORY) if has_unfinished_import(path) else []
 
 

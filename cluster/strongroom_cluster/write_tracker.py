@@ -91,13 +91,13 @@ CURRENT_WRITES: Final[ContextVar[RequestWrites | None]] = ContextVar("changes", 
 
 async def wait_for_seen_writes() -> None:
     """Wait until all writes that the current request has seen are committed and applied."""
-    changes = CURRENT_WRITES.get()
-    if changes is not None:
-        await changes.wait_for_seen_writes()
+    request_writes = CURRENT_WRITES.get()
+    if request_writes is not None:
+        await request_writes.wait_for_seen_writes()
 
 
 def record_side_effect() -> None:
     """Mark the current request as having a side effect outside the store, such as a membership change."""
-    changes = CURRENT_WRITES.get()
-    if changes is not None:
-        changes.has_acted = True
+    request_writes = CURRENT_WRITES.get()
+    if request_writes is not None:
+        request_writes.has_acted = True

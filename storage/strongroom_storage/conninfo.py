@@ -46,7 +46,7 @@ _REQUIREMENTS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
 }
 """Parameters that asyncpg cannot enforce: the values that require nothing, and the advice for any other."""
 _TARGET: Final = frozenset({"dbname", "host", "password", "port", "sslmode", "user"})
-_NO_SETTINGS: Final = IGNORED | _OPTIONS | _REQUIREMENTS.keys() | _TARGET
+_CLIENT_PARAMETERS: Final = IGNORED | _OPTIONS | _REQUIREMENTS.keys() | _TARGET
 
 _URL: Final = re.compile(
     r"\s*postgres(?:ql)?://(?:(?P<user>[^/?:]*)(?::(?P<password>[^/?]*))?@)?(?P<hosts>[^/?@]*)"
@@ -140,7 +140,7 @@ def resolve_parameters(parameters: Mapping[str, str], *, strict: bool = False) -
         password=parameters.get("password", ""),
         sslmode=sslmode,
         options={name: value for name, value in parameters.items() if name in _OPTIONS},
-        settings={name: value for name, value in parameters.items() if name not in _NO_SETTINGS},
+        settings={name: value for name, value in parameters.items() if name not in _CLIENT_PARAMETERS},
         unsupported="; ".join(unsupported),
     )
 

@@ -33,7 +33,7 @@ KEYRING_KEY: Final = b"core/keyring"
 
 # Keys that must be readable before unsealing. Only these may hold plain or root-key-encrypted records, and the barrier
 # rejects them for ordinary values. A record's class is determined by its key, regardless of its flags.
-_BOOTSTRAP: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
+_BOOTSTRAP_PREFIXES: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
 
 
 def encode_key(path: str) -> bytes:
@@ -56,7 +56,7 @@ def encode_key(path: str) -> bytes:
 
 def is_bootstrap_key(key: bytes) -> bool:
     """Return whether a key's record is readable while the barrier is sealed."""
-    return key.startswith(_BOOTSTRAP)
+    return key.startswith(_BOOTSTRAP_PREFIXES)
 
 
 def encode_value_key(path: str) -> bytes:

@@ -1,7 +1,7 @@
 """A lightweight future for the outcome of a queued write.
 
 An asyncio future would cost two more event loop iterations per write: one to run its callbacks, and one to shield it
-from a canceled waiter. A future runs its callbacks synchronously and cannot be canceled.
+from a canceled waiter. A `WriteFuture` runs its callbacks synchronously and cannot be canceled.
 """
 
 import asyncio

@@ -69,7 +69,7 @@ class Site:
 
     async def start(self):
         node = self.node = RaftNode(self.folder, api_addr=self.address)
-        machine = node.store._copies.machine
+        machine = node.store._sources.machine
         apply = machine.apply
 
         def apply_and_record(index, *entry):

@@ -65,10 +65,10 @@ def open_connection(
         if scheme == "http":
             return http.client.HTTPConnection(host, port, timeout=timeout), None
         return TLSConnection(host, port, timeout, load_tls(settings), settings.tls_server_name), None
-    via, via_port = proxy.hostname or "", proxy.port or PORTS.get(proxy.scheme, 80)
+    proxy_host, proxy_port = proxy.hostname or "", proxy.port or PORTS.get(proxy.scheme, 80)
     headers = {"Proxy-Authorization": build_basic_auth(proxy)} if proxy.username is not None else {}
     if scheme == "http":
-        return http.client.HTTPConnection(via, via_port, timeout=timeout), headers
-    tunnel = TLSConnection(via, via_port, timeout, load_tls(settings), settings.tls_server_name or host)
+        return http.client.HTTPConnection(proxy_host, proxy_port, timeout=timeout), headers
+    tunnel = TLSConnection(proxy_host, proxy_port, timeout, load_tls(settings), settings.tls_server_name or host)
     tunnel.set_tunnel(host, port, headers)
     return tunnel, None

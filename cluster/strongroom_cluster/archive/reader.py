@@ -40,7 +40,7 @@ class ArchiveReader:
         self._state_bytes = 0
 
     def feed(self, data: bytes) -> None:
-        """Process the next chunk. Raises ArchiveInvalid, or whatever `take_state` raises."""
+        """Process the next chunk. Raises ArchiveInvalid, or whatever `consume_state` raises."""
         if self._inflate.eof and data:
             raise ArchiveInvalid("unexpected data after the end of the snapshot")
         is_filled = True  # the decompressor may hold more output than one step returns

@@ -53,7 +53,7 @@ class TarReader:
         self._limits = dict(limits)
         self._buffer = bytearray()
         self._name = ""
-        self._missing = 0
+        self._remaining_bytes = 0
         self._padding = 0
         self._tail = 0
 
@@ -64,10 +64,10 @@ class TarReader:
         while buffer:
             if self.has_ended:
                 self._require_zeros()
-            elif self._missing:
-                chunk = bytes(buffer[: self._missing])
+            elif self._remaining_bytes:
+                chunk = bytes(buffer[: self._remaining_bytes])
                 del buffer[: len(chunk)]
-                self._missing -= len(chunk)
+                self._remaining_bytes -= len(chunk)
                 yield self._name, chunk
             elif self._padding:
                 skipped = bytes(buffer[: self._padding])
@@ -97,7 +97,7 @@ class TarReader:
             raise ArchiveInvalid("this is no snapshot: it holds a file that does not belong there, or one twice")
         if size > limit:
             raise ArchiveInvalid(f"{self._name} is larger than the {limit} bytes that it may have here")
-        self._missing, self._padding = size, len(build_padding(size))
+        self._remaining_bytes, self._padding = size, len(build_padding(size))
 
     def _require_zeros(self) -> None:
         self._tail += len(self._buffer)
@@ -112,8 +112,8 @@ def _read_header(block: bytes) -> tuple[str, int]:
     if _parse_octal(block[_CHECKSUM]) != checksum:
         raise ArchiveInvalid(_CORRUPT_MESSAGE)
     name, _, rest = block[_NAME].partition(b"\x00")
-    is_plain = block[_MAGIC] == b"ustar" and block[_TYPE] in _REGULAR
-    if not is_plain or any(rest) or any(block[_LINK]) or any(block[_PREFIX]) or not name.isascii():
+    is_regular_file = block[_MAGIC] == b"ustar" and block[_TYPE] in _REGULAR
+    if not is_regular_file or any(rest) or any(block[_LINK]) or any(block[_PREFIX]) or not name.isascii():
         raise ArchiveInvalid("this is no snapshot: it holds something else than regular files")
     field = block[_SIZE]
     size = int.from_bytes(field[1:], "big") if field[0] == _BASE_256 else _parse_octal(field)

@@ -15,7 +15,7 @@ from strongroom_storage.entry import RESERVED
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
 # 100-byte records 50 % at 100 MB/s. States with larger records are therefore stored uncompressed.
 _MEAN_BYTES_COMPRESSED: Final = 400
-_RAW: Final = -15
+_RAW_DEFLATE_WBITS: Final = -15
 _GZIP_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
 _GZIP_TRAILER: Final = Struct("<II")
 _CHUNK_BYTES: Final = 64 << 10
@@ -58,16 +58,16 @@ class ArchiveWriter:
         for _ in self._measure_state():
             yield _EMPTY_BLOCK
         self.state_bytes = self._size_counter.total()
-        packer = zlib.compressobj(self._choose_compression_level(), zlib.DEFLATED, _RAW)
-        ready = bytearray()
+        compressor = zlib.compressobj(self._choose_compression_level(), zlib.DEFLATED, _RAW_DEFLATE_WBITS)
+        compressed = bytearray()
         crc = size = 0
         for part in self._iter_tar_chunks():
             crc, size = zlib.crc32(part, crc), size + len(part)
-            ready += packer.compress(part)
-            if len(ready) >= _CHUNK_BYTES:
-                yield bytes(ready)
-                ready.clear()
-        yield bytes(ready) + packer.flush() + _GZIP_TRAILER.pack(crc, size & 0xFFFFFFFF)
+            compressed += compressor.compress(part)
+            if len(compressed) >= _CHUNK_BYTES:
+                yield bytes(compressed)
+                compressed.clear()
+        yield bytes(compressed) + compressor.flush() + _GZIP_TRAILER.pack(crc, size & 0xFFFFFFFF)
 
     def _choose_compression_level(self) -> int:
         records = sum(count.records for count in self._counts.values())

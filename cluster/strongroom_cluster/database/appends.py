@@ -37,14 +37,14 @@ class AppendQueue:
         self,
         leader_lease: LeaderLease,
         copy: LocalCopy,
-        applied: Callable[[], None],
-        until_applied: Callable[[int, float], Awaitable[bool]],
+        on_applied: Callable[[], None],
+        wait_until_applied: Callable[[int, float], Awaitable[bool]],
         reload: Callable[[], Awaitable[None]],
     ) -> None:
         self._leader_lease = leader_lease
         self._copy = copy
-        self._applied = applied
-        self._until_applied = until_applied
+        self._on_applied = on_applied
+        self._wait_until_applied = wait_until_applied
         self._reload = reload
         self._queued: list[_Proposal] = []
         self._in_flight: list[_Proposal] = []
@@ -66,10 +66,10 @@ class AppendQueue:
         self._wakeup.set()
         return future
 
-    def restore(self, state: StoredSnapshot) -> asyncio.Future[int]:
+    def restore(self, snapshot: StoredSnapshot) -> asyncio.Future[int]:
         """Queue the restore of a stored snapshot. The future resolves to its index once this node has loaded it."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._queued.append(_Proposal(b"", future, state))
+        self._queued.append(_Proposal(b"", future, snapshot))
         self._wakeup.set()
         return future
 
@@ -147,10 +147,10 @@ class AppendQueue:
             f" {sum(map(len, entries))} bytes; nothing was written"
         )
 
-    async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, index: int) -> None:
+    async def _restore_snapshot(self, proposal: _Proposal, snapshot: StoredSnapshot, index: int) -> None:
         """Commit a snapshot in place of entry `index`. Other nodes find that entry missing and load the snapshot."""
         try:
-            is_restored = await self._leader_lease.restore(index, state.id, state.parts)
+            is_restored = await self._leader_lease.restore(index, snapshot.id, snapshot.parts)
         except DatabaseRejected as error:
             _fail_proposals([proposal], ProposalRejected(f"the database rejected the restore: {error}"))
             return
@@ -170,7 +170,7 @@ class AppendQueue:
         # The waiting proposals are based on the replaced state.
         queued, self._queued = self._queued, []
         _fail_proposals(queued, ProposalRejected("a snapshot was restored meanwhile"))
-        if await self._until_applied(index, _APPLIED_SECONDS_MAX):
+        if await self._wait_until_applied(index, _APPLIED_SECONDS_MAX):
             proposal.future.set_result(index)
         else:
             _fail_proposals([proposal], ProposalTimedOut("the snapshot is restored, and not in place on this node yet"))
@@ -193,8 +193,8 @@ class AppendQueue:
         if self._leader_lease.term:
             for index, proposal in enumerate(batch, first):
                 self._copy.apply(index, term, proposal.entry)
-            self._applied()
-        elif not await self._until_applied(first + len(batch) - 1, _APPLIED_SECONDS_MAX):
+            self._on_applied()
+        elif not await self._wait_until_applied(first + len(batch) - 1, _APPLIED_SECONDS_MAX):
             _fail_proposals(
                 batch, ProposalTimedOut("the command has happened, and this node could not apply it in time")
             )

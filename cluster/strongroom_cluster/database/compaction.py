@@ -36,7 +36,7 @@ class LogCompactor:
         self,
         database: DatabaseConnector,
         copy: LocalCopy,
-        states: DatabaseSnapshots,
+        snapshots: DatabaseSnapshots,
         get_term: Callable[[], int],
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
@@ -45,7 +45,7 @@ class LogCompactor:
         """Returns how much of the log must stay for `LogHistory`."""
         self._database = database
         self._copy = copy
-        self._states = states
+        self._snapshots = snapshots
         self._get_term = get_term
         self._log_bytes_min = log_bytes_min
         self._trailing_entries = trailing_entries
@@ -88,22 +88,22 @@ class LogCompactor:
             self._session = await self._database.open()
         session = self._session
         if self._snapshot_applied_bytes is None:
-            state, applied = await session.find_latest_snapshot(), self._copy.applied_bytes
-            size = await session.measure_log(0 if state is None else state.log_index)
+            latest_snapshot, applied = await session.find_latest_snapshot(), self._copy.applied_bytes
+            size = await session.measure_log(0 if latest_snapshot is None else latest_snapshot.log_index)
             self._snapshot_applied_bytes = applied - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return
         position, applied = self._copy.position, self._copy.applied_bytes
         read_view = self._copy.backend.open_read_view()
         try:
-            snapshot = await self._states.upload(session, read_view.items(), position.index, position.term)
+            snapshot = await self._snapshots.upload(session, read_view.items(), position.index, position.term)
         finally:
             read_view.close()
-        await self._states.commit(session, snapshot)
+        await self._snapshots.commit(session, snapshot)
         self._snapshot_applied_bytes = applied
         keep_bytes = self.get_keep_bytes()
         entries = position.index if keep_bytes else self._trailing_entries
-        await self._states.delete_obsolete(session, position.index, entries, max(keep_bytes, self._log_bytes_min))
+        await self._snapshots.delete_obsolete(session, position.index, entries, max(keep_bytes, self._log_bytes_min))
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:

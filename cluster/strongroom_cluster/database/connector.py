@@ -53,7 +53,7 @@ class DatabaseConnector:
         self._first = 0  # the server that responded last is tried first
         self.knows_position = True
         """Whether the database still had the local copy's last entry when the latest session was opened."""
-        self._warned: set[str] = set()
+        self._logged_risks: set[str] = set()
 
     async def open(self) -> DatabaseSession:
         """Open a session that has shown that it can commit.
@@ -165,6 +165,6 @@ class DatabaseConnector:
         self.history = extent.history
         self.knows_position = not copy_position.index or extent.term is not None
         for risk in session.risks:
-            if risk not in self._warned:
-                self._warned.add(risk)
+            if risk not in self._logged_risks:
+                self._logged_risks.add(risk)
                 _log.warning(risk)

@@ -28,12 +28,12 @@ class DatabaseFollower:
         self,
         database: DatabaseConnector,
         copy: LocalCopy,
-        applied: Callable[[], None],
+        on_applied: Callable[[], None],
         load: Callable[[DatabaseSession], Awaitable[None]],
     ) -> None:
         self._database = database
         self._copy = copy
-        self._applied = applied
+        self._on_applied = on_applied
         self._load = load
         self._session: DatabaseSession | None = None
         self._is_log_continuous = True  # the log continues the copy
@@ -88,7 +88,7 @@ class DatabaseFollower:
                 await self._load(session)  # the next entry was compacted, or continuity cannot be verified
                 self._is_log_continuous = True
             if self._copy.machine.applied_index > before:
-                self._applied()
+                self._on_applied()
             if self._copy.machine.applied_index >= end:  # the leader may outpace this node forever
                 return leader_row
 

@@ -81,7 +81,7 @@ class LeaderLease:
             return 0
         return term
 
-    async def restore(self, index: int, state: int, parts: int) -> bool:
+    async def restore(self, index: int, snapshot_id: int, parts: int) -> bool:
         """Commit a stored snapshot as entry `index`. Return False if another node leads.
 
         Raises DatabaseRejected if the snapshot was not committed, or ProposalTimedOut if that is unknown.
@@ -89,7 +89,7 @@ class LeaderLease:
         try:
             session = await self._open()
             term = self.term
-            return await session.commit_snapshot(term, StoredSnapshot(state, index, term, parts))
+            return await session.commit_snapshot(term, StoredSnapshot(snapshot_id, index, term, parts))
         except DatabaseUnreachable as error:
             self._lose_leadership("the outcome of the restore is unknown")
             raise ProposalTimedOut("the database did not confirm whether it stored the snapshot") from error

@@ -152,14 +152,14 @@ class DatabaseLog(NotifyingLog):
         rejection.set_exception(ProposalRejected("this node is not active"))
         return rejection
 
-    async def restore(self, state: StoredSnapshot) -> int:
+    async def restore(self, snapshot: StoredSnapshot) -> int:
         """Replace the state on every node with a stored snapshot, and return the index at which it takes effect.
 
         Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
         if not self.is_active:
             raise ProposalRejected("this node is not active")
-        return await self._appends.restore(state)
+        return await self._appends.restore(snapshot)
 
     async def upgrade_format(self, node_ids: Collection[str]) -> None:
         """Raise the cluster's format to this version's if this node leads and `node_ids` and all others support it.
@@ -183,7 +183,7 @@ class DatabaseLog(NotifyingLog):
         return index
 
     def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":
-        """Start proving that only this node has been active since the start of `term`."""
+        """Start verifying that only this node has been active since the start of `term`."""
         result: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
         def on_confirmed(confirmation: "asyncio.Future[int | None]") -> None:
@@ -302,7 +302,7 @@ class DatabaseLog(NotifyingLog):
     async def _run_iteration(self, readers: _Readers) -> None:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
         if self._leader_lease.since:
-            resolve_readers(readers, await self._prove_leadership())
+            resolve_readers(readers, await self._verify_leadership())
             return
         leader_row = None if readers else await self._follower.read_leader_row(verify_primary=False)
         if leader_row is None or leader_row.last_index > self.applied_index:
@@ -326,7 +326,7 @@ class DatabaseLog(NotifyingLog):
         )
         return is_ready and asyncio.get_running_loop().time() >= self._yields_until
 
-    async def _prove_leadership(self) -> int | None:
+    async def _verify_leadership(self) -> int | None:
         """Return the applied index if this node still leads and has applied everything that others can see."""
         since = self._leader_lease.since
         leader_row = await self._follower.read_leader_row(verify_primary=True)

@@ -15,7 +15,7 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 class RestorableLog(Protocol):
     """The part of the ordered log that a restore needs."""
 
-    async def restore(self, state: StoredSnapshot) -> int:
+    async def restore(self, snapshot: StoredSnapshot) -> int:
         """Commit a snapshot at the next index and return that index.
 
         Raises ProposalRejected or ProposalOutcomeUnknown.
@@ -31,13 +31,13 @@ class DatabaseRestorer:
         directory: Path,
         backend: Backend,
         database: DatabaseConnector,
-        states: DatabaseSnapshots,
+        snapshots: DatabaseSnapshots,
         log: RestorableLog,
     ) -> None:
         self.directory = directory
         self._backend = backend
         self._database = database
-        self._states = states
+        self._snapshots = snapshots
         self._log = log
         self._is_aborted = False
 
@@ -53,7 +53,7 @@ class DatabaseRestorer:
             read_view = store.open_read_view()
             session = await self._database.open()
             try:
-                state = await self._states.upload(session, read_view.items(), 0, 0)
+                snapshot = await self._snapshots.upload(session, read_view.items(), 0, 0)
             finally:
                 session.terminate()
                 read_view.close()
@@ -64,9 +64,9 @@ class DatabaseRestorer:
         try:
             if self._is_aborted:
                 raise StagingRejected("the node stops")
-            return await self._log.restore(state)
+            return await self._log.restore(snapshot)
         finally:
-            self._states.end_upload(state)
+            self._snapshots.end_upload(snapshot)
 
     def abort(self, _reason: str) -> None:
         """Abort a restore in progress, unless it has already been proposed."""

@@ -45,32 +45,32 @@ class DatabaseSnapshots:
         The parts are protected from `delete_obsolete` until `end_upload`.
         """
         chunks = _split_into_parts(stream_snapshot(records, index, term))
-        state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, index, term, 0)
-        self._active_uploads.add(state.id)
+        snapshot = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, index, term, 0)
+        self._active_uploads.add(snapshot.id)
         try:
             while (part := await self._run(next, chunks, None)) is not None:
-                await session.put_part(state.id, state.parts, part)
-                state = state._replace(parts=state.parts + 1)
+                await session.put_part(snapshot.id, snapshot.parts, part)
+                snapshot = snapshot._replace(parts=snapshot.parts + 1)
         except BaseException:
-            self.end_upload(state)
+            self.end_upload(snapshot)
             raise
-        return state
+        return snapshot
 
-    def end_upload(self, state: StoredSnapshot) -> None:
+    def end_upload(self, snapshot: StoredSnapshot) -> None:
         """Allow `delete_obsolete` to delete a snapshot's parts unless the snapshot is committed."""
-        self._active_uploads.discard(state.id)
+        self._active_uploads.discard(snapshot.id)
 
-    async def commit(self, session: DatabaseSession, state: StoredSnapshot) -> None:
+    async def commit(self, session: DatabaseSession, snapshot: StoredSnapshot) -> None:
         """Commit a snapshot if all its parts exist and this node still leads.
 
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
-            if not await session.commit_snapshot(self._get_term(), state):
+            if not await session.commit_snapshot(self._get_term(), snapshot):
                 raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
-            self.end_upload(state)
-        _log.info("snapshot written to the database", index=state.log_index, bytes_max=state.parts * PART_BYTES)
+            self.end_upload(snapshot)
+        _log.info("snapshot written to the database", index=snapshot.log_index, bytes_max=snapshot.parts * PART_BYTES)
 
     async def delete_obsolete(self, session: DatabaseSession, index: int, entries: int, size: int) -> None:
         """Delete the entries that the snapshot at index `index` covers, and all obsolete snapshots and parts.
@@ -93,30 +93,30 @@ class DatabaseSnapshots:
         """
         failed_snapshot = None
         while True:
-            state = await session.find_latest_snapshot()
-            if state is not None and state == failed_snapshot:
+            snapshot = await session.find_latest_snapshot()
+            if snapshot is not None and snapshot == failed_snapshot:
                 raise LocalCopyDiverged(
-                    f"the database lacks parts of the state of entry {state.log_index}: restore a backup"
+                    f"the database lacks parts of the state of entry {snapshot.log_index}: restore a backup"
                 )
-            if state is None or state.log_index <= after_index:
+            if snapshot is None or snapshot.log_index <= after_index:
                 raise LocalCopyDiverged(f"the database lacks entry {after_index + 1}, and has no state of a later one")
-            if await self._fetch(session, state, directory):
-                _log.info("snapshot loaded from the database", index=state.log_index)
+            if await self._fetch(session, snapshot, directory):
+                _log.info("snapshot loaded from the database", index=snapshot.log_index)
                 return directory / DATA_FILE
-            failed_snapshot = state
+            failed_snapshot = snapshot
 
-    async def _fetch(self, session: DatabaseSession, state: StoredSnapshot, directory: Path) -> bool:
+    async def _fetch(self, session: DatabaseSession, snapshot: StoredSnapshot, directory: Path) -> bool:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
         temporary_store, parser = await self._run(_create_temporary_store, directory), SnapshotParser()
         try:
-            for part in range(state.parts):
-                data = await session.get_part(state.id, part)
+            for part in range(snapshot.parts):
+                data = await session.get_part(snapshot.id, part)
                 if data is None:
                     return False
                 await self._run(_append_records, parser, temporary_store, data)
             if not parser.is_complete:
-                raise SnapshotInvalid(f"the state of entry {state.log_index} in the database is truncated")
-            applied = _APPLIED.pack(state.log_index, state.term)
+                raise SnapshotInvalid(f"the state of entry {snapshot.log_index} in the database is truncated")
+            applied = _APPLIED.pack(snapshot.log_index, snapshot.term)
             temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
             await self._run(temporary_store.sync)
         finally:

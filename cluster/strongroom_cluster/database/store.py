@@ -54,7 +54,7 @@ class DatabaseSettings:
 class DatabaseStore:
     """The storage of a node whose cluster shares a database. Create it with `open_database_store`.
 
-    Once started, it follows the database even while sealed. It can lead between `enter` and `leave`, which are called
+    Once started, it follows the database even while sealed. It can lead between `connect` and `leave`, which are called
     each time the node is unsealed and sealed.
     """
 
@@ -67,7 +67,7 @@ class DatabaseStore:
         log: DatabaseLog,
         handle_forwarded: ForwardHandler,
         clock: Callable[[], float],
-        states: DatabaseSnapshots,
+        snapshots: DatabaseSnapshots,
     ) -> None:
         self.settings = settings
         self.backend = files.backend
@@ -84,9 +84,9 @@ class DatabaseStore:
         self._files = files
         self._copy = copy
         self._database = database
-        self._states = states
+        self._snapshots = snapshots
         (self.directory / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
-        self.restoration = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, states, log)
+        self.restoration = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, snapshots, log)
         self._is_closed = False
         copy.on_replaced.append(self.group.reject_stale_writes)
         log.watch_leader(self._connect_to_leader)
@@ -123,7 +123,7 @@ class DatabaseStore:
         try:
             session = await self._database.open()
             try:
-                await self._states.commit(session, await self._states.upload(session, records, index, term))
+                await self._snapshots.commit(session, await self._snapshots.upload(session, records, index, term))
             finally:
                 session.terminate()
         except ClusterError as error:
@@ -175,7 +175,7 @@ class DatabaseStore:
         self._reader.close()
         await self.settings.dialect.close()
         self.barrier.seal()
-        self._states.close()
+        self._snapshots.close()
         await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
     async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
@@ -211,9 +211,9 @@ def open_database_store(
     copy = LocalCopy(backend)
     database = DatabaseConnector(settings.dialect, lambda: copy.position, directory.path, settings.node_id)
     leader_lease = LeaderLease(database, settings.node_id, settings.address)
-    states = DatabaseSnapshots(database, lambda: leader_lease.term)
+    snapshots = DatabaseSnapshots(database, lambda: leader_lease.term)
     compactor = LogCompactor(
-        database, copy, states, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
+        database, copy, snapshots, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
     )
 
     load_lock = asyncio.Lock()
@@ -230,7 +230,7 @@ def open_database_store(
                 return
             load_session = session or await database.open()
             try:
-                file = await states.load(
+                file = await snapshots.load(
                     load_session, directory.path / LOADING_DIRECTORY, after_index=copy.position.index
                 )
             finally:
@@ -240,7 +240,7 @@ def open_database_store(
 
     log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load, compactor)
     store = DatabaseStore(
-        settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, states
+        settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, snapshots
     )
     compactor.get_keep_bytes = lambda: store.history.keep_bytes
     return store

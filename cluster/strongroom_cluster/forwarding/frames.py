@@ -104,8 +104,8 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
-def encode(frame: Frame, reads: int = formats.LATEST_FORMAT) -> bytes:
-    """Encode a frame, with its length prefix, for a node that reads format `reads`.
+def encode(frame: Frame, peer_format: int = formats.LATEST_FORMAT) -> bytes:
+    """Encode a frame, with its length prefix, for a node that reads format `peer_format`.
 
     Raises ForwardFrameInvalid for a frame that the peer would reject.
     """
@@ -113,7 +113,7 @@ def encode(frame: Frame, reads: int = formats.LATEST_FORMAT) -> bytes:
         check_size_limits(frame.header, frame.payload)
     body = (
         _encode(frame)
-        if reads > formats.OLDEST_FORMAT
+        if peer_format > formats.OLDEST_FORMAT
         else formats.encode_for_oldest_format(frame, _FIRST_RELEASE_FIELD_COUNTS)
     )
     if body is None:

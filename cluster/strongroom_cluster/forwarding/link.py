@@ -31,8 +31,8 @@ class ForwardLink(asyncio.Protocol):
 
     def __init__(self) -> None:
         self.peer = ""
-        self.where = ""
-        self.reads = LATEST_FORMAT  # the latest format that the peer supports
+        self.remote_address = ""
+        self.peer_format = LATEST_FORMAT  # the latest format that the peer supports
         self.is_writable = True
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -78,7 +78,7 @@ class ForwardLink(asyncio.Protocol):
 
     def send_frame(self, frame: Frame) -> None:
         """Send a frame. Raises ForwardFrameInvalid if it is too large."""
-        self.send(encode(frame, self.reads))
+        self.send(encode(frame, self.peer_format))
 
     def abort(self) -> None:
         """Abort the connection and ignore any data already received."""
@@ -102,18 +102,18 @@ class ForwardLink(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Identify the peer after the mutual TLS handshake, and configure the socket."""
         self._transport = cast("asyncio.Transport", transport)
-        self.where = str(transport.get_extra_info("peername"))
+        self.remote_address = str(transport.get_extra_info("peername"))
         handle = transport.get_extra_info("socket")
-        is_inside = handle is not None and handle.family == socket.AF_UNIX
+        is_local = handle is not None and handle.family == socket.AF_UNIX
         try:
-            if is_inside:
+            if is_local:
                 self.peer = LOCAL_PEER
             else:
-                self.peer, self.reads = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
+                self.peer, self.peer_format = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
             self._reject_peer(str(error))
             return
-        if handle is not None and not is_inside:
+        if handle is not None and not is_local:
             handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
             handle.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -141,7 +141,7 @@ class _ReceiverLink(ForwardLink):
     def __init__(self, owner: ForwardReceiver) -> None:
         super().__init__()
         self._owner = owner
-        self._last = 0
+        self._last_request_number = 0
         self._is_closing = False
         self._running: dict[int, asyncio.Future[Any]] = {}
 
@@ -154,7 +154,7 @@ class _ReceiverLink(ForwardLink):
         """Stop accepting requests, and send the peer the number of the last one accepted."""
         if not self._is_closing:
             self._is_closing = True
-            self.send_frame(ShutdownFrame(self._last))
+            self.send_frame(ShutdownFrame(self._last_request_number))
 
     def on_open(self) -> None:
         """Register with the receiver."""
@@ -162,7 +162,7 @@ class _ReceiverLink(ForwardLink):
 
     def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.rejection_log.report_rejection(reason, self.peer or self.where)
+        self._owner.rejection_log.report_rejection(reason, self.peer or self.remote_address)
 
     def on_close(self) -> None:
         """Unregister from the receiver and cancel this link's requests."""
@@ -191,12 +191,12 @@ class _ReceiverLink(ForwardLink):
                 raise ForwardFrameInvalid("received a response frame on a connection for requests")
 
     def _start_request(self, request_frame: RequestFrame) -> None:
-        if request_frame.number <= self._last:
+        if request_frame.number <= self._last_request_number:
             raise ForwardFrameInvalid("a request came twice")
         owner = self._owner
         if self._is_closing:
             return  # the shutdown frame has already notified the peer
-        self._last = request_frame.number
+        self._last_request_number = request_frame.number
         if not owner.is_member(self.peer):
             self.send_frame(RejectFrame(request_frame.number, "this node is no member of the cluster any more"))
         elif not owner.reserve_capacity(len(request_frame.payload)):
@@ -217,20 +217,25 @@ class _ReceiverLink(ForwardLink):
                 header, payload = await self._owner.handler(
                     ForwardedRequest(self.peer, request_frame.header, request_frame.payload, timeout_seconds)
                 )
-            response_frame = encode(ResponseFrame(request_frame.number, header, payload), self.reads)
+            response_frame = encode(ResponseFrame(request_frame.number, header, payload), self.peer_format)
         except ForwardRejected as error:
-            response_frame = encode(RejectFrame(request_frame.number, truncate_reason(str(error))), self.reads)
+            response_frame = encode(RejectFrame(request_frame.number, truncate_reason(str(error))), self.peer_format)
         except ForwardOutcomeUnknown as error:
-            response_frame = encode(OutcomeUnknownFrame(request_frame.number, truncate_reason(str(error))), self.reads)
+            response_frame = encode(
+                OutcomeUnknownFrame(request_frame.number, truncate_reason(str(error))), self.peer_format
+            )
         except TimeoutError:
             response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, "the active node did not finish in time"), self.reads
+                OutcomeUnknownFrame(request_frame.number, "the active node did not finish in time"), self.peer_format
             )
         except ForwardFrameInvalid as error:
             response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}"), self.reads
+                OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}"),
+                self.peer_format,
             )
         except Exception as error:  # noqa: BLE001  -- the border: what it did, only the log may know
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
-            response_frame = encode(OutcomeUnknownFrame(request_frame.number, "the active node failed"), self.reads)
+            response_frame = encode(
+                OutcomeUnknownFrame(request_frame.number, "the active node failed"), self.peer_format
+            )
         self.send(response_frame)

@@ -82,11 +82,11 @@ class ForwardSender:
             async with asyncio.timeout(timeout_seconds):
                 await self._in_flight_limit.acquire(len(payload))
                 try:
-                    ready = await self._acquire_link((peer, address))
-                    left = timeout_seconds - (asyncio.get_running_loop().time() - started_at)
-                    pending_response = ready.send_request(header, payload, max(1, int(left * 1000)))
-                    link = ready
-                    return await link.wait_for_response(pending_response)
+                    writable_link = await self._acquire_link((peer, address))
+                    remaining_seconds = timeout_seconds - (asyncio.get_running_loop().time() - started_at)
+                    request_number = writable_link.send_request(header, payload, max(1, int(remaining_seconds * 1000)))
+                    link = writable_link
+                    return await link.wait_for_response(request_number)
                 finally:
                     self._in_flight_limit.release(len(payload))
         except TimeoutError:
@@ -210,7 +210,7 @@ class _SenderLink(ForwardLink):
         super().__init__()
         self._owner = owner
         self._in_flight: dict[int, asyncio.Future[ForwardedResponse]] = {}
-        self._last = 0
+        self._last_request_number = 0
         self._is_retired = False
         self._welcome = asyncio.Event()
         self._writable = asyncio.Event()
@@ -241,12 +241,12 @@ class _SenderLink(ForwardLink):
         """Send a request and return its number. Raises ForwardRejected if it was not sent."""
         if not self.is_usable:
             raise ForwardRejected("the connection to the active node has just closed")
-        number = self._last + 1
+        number = self._last_request_number + 1
         try:
-            data = encode(RequestFrame(number, timeout_ms, header, payload), self.reads)
+            data = encode(RequestFrame(number, timeout_ms, header, payload), self.peer_format)
         except ForwardFrameInvalid as error:
             raise ForwardRejected(str(error)) from error
-        self._last = number
+        self._last_request_number = number
         self._in_flight[number] = asyncio.get_running_loop().create_future()
         self.send(data)
         return number
@@ -270,7 +270,7 @@ class _SenderLink(ForwardLink):
 
     def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.rejection_log.report_rejection(reason, self.peer or self.where)
+        self._owner.rejection_log.report_rejection(reason, self.peer or self.remote_address)
 
     def on_close(self) -> None:
         """Wake all waiters, and fail pending requests with ForwardOutcomeUnknown."""
@@ -313,7 +313,7 @@ class _SenderLink(ForwardLink):
     def _resolve_request(
         self, number: int, outcome: ForwardedResponse | ForwardRejected | ForwardOutcomeUnknown
     ) -> None:
-        if not 0 < number <= self._last:
+        if not 0 < number <= self._last_request_number:
             raise ForwardFrameInvalid("received a response without a matching request")
         response_future = self._in_flight.pop(number, None)
         if response_future is None or response_future.done():

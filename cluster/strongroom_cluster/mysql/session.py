@@ -110,7 +110,7 @@ class MySQLSession:
         )
         self._registration = NodeRegistration(quote_node(self._node_id), node_format, tables.derive_lock_names(history))
         if self._connection.profile.is_synchronous:
-            await self._commit_proof()
+            await self._commit_dummy_write()
         return LogExtent(history, last_index, term, number)
 
     async def claim_node_id(self) -> str | None:
@@ -140,7 +140,7 @@ class MySQLSession:
         )
         self._connection.require_writable(read_only)
         if verify_primary and self._connection.profile.is_synchronous:
-            await self._commit_proof()
+            await self._commit_dummy_write()
         is_connected = bool(holder) and owner is not None
         return LeaderRow(term, holder, address, lease_age / _MICROSECONDS, is_connected, last_index, number)
 
@@ -150,7 +150,7 @@ class MySQLSession:
         if leader_row.last_index <= after:
             return leader_row, ()
         if not self._connection.profile.are_reads_durable and not self._connection.profile.is_synchronous:
-            await self._commit_proof()
+            await self._commit_dummy_write()
         log, span = self._tables.log, f"BETWEEN {after + 1} AND {min(leader_row.last_index, after + FETCH_ENTRIES_MAX)}"
         rows = await self._query(
             f"SELECT log_index, term, data FROM {log} AS e WHERE log_index {span} AND (SELECT COALESCE(SUM(size), 0)"
@@ -160,7 +160,7 @@ class MySQLSession:
         )
         return leader_row, [LogEntry(*row) for row in rows]
 
-    async def _commit_proof(self) -> None:
+    async def _commit_dummy_write(self) -> None:
         """Commit a write, which proves two things about what this session has read.
 
         It is durable, because the redo log is synced in order. With synchronous replication it is also on a replica
@@ -265,7 +265,7 @@ class MySQLSession:
         )
         if not rows:
             return None
-        await self._commit_proof()
+        await self._commit_dummy_write()
         return StoredSnapshot(*rows[0])
 
     async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:

@@ -187,10 +187,10 @@ class JoinChallenger:
         decrypted = self._decrypt_own_challenge(challenge)
         if decrypted is None:
             raise JoinRejected("the challenge has expired or was not issued by this node: request a new one")
-        nonce, node_id, end = decrypted
+        nonce, node_id, expires_at = decrypted
         if not hmac.compare_digest(proof, _compute_proof(nonce, candidate)) or node_id != candidate.node_id:
             raise JoinRejected("the challenge response is invalid: the node has a different seal")
-        if now >= end:
+        if now >= expires_at:
             raise JoinRejected("the challenge has expired: request a new one")
         self._solved_challenges = {
             solved_nonce: until for solved_nonce, until in self._solved_challenges.items() if until > now
@@ -199,7 +199,7 @@ class JoinChallenger:
             raise JoinRejected("the challenge was already used: request a new one")
         if len(self._solved_challenges) >= SOLVED_CHALLENGES_MAX:
             raise JoinRejected("too many nodes join at once: try again in a minute")
-        self._solved_challenges[nonce] = end
+        self._solved_challenges[nonce] = expires_at
 
     def seal_grant(
         self, challenge: bytes, candidate: JoinCandidate, credentials: NodeCredentials, members: Members
@@ -278,8 +278,10 @@ def _derive_subkey(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
 
 def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
     """Decrypt a challenge into its nonce, node ID and expiry. Raises FrameInvalid."""
-    nonce, node_id, end, *_ = codec.unpack(cipher.open(challenge, _CHALLENGE + challenge[:_SALT_BYTES], _SALT_BYTES))
-    return nonce, node_id, end
+    nonce, node_id, expires_at, *_ = codec.unpack(
+        cipher.open(challenge, _CHALLENGE + challenge[:_SALT_BYTES], _SALT_BYTES)
+    )
+    return nonce, node_id, expires_at
 
 
 def _compute_proof(nonce: bytes, candidate: JoinCandidate) -> bytes:

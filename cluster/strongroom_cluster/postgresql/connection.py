@@ -166,7 +166,7 @@ async def _log_in(
     address: DatabaseAddress, server: tuple[str, int], name: str, **driver_options: int
 ) -> PostgresqlConnection:
     host, port = server
-    where = f"{host}:{port}"
+    server_address = f"{host}:{port}"
     started_at = time.monotonic()
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
@@ -180,11 +180,13 @@ async def _log_in(
                 **driver_options,
             )
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
-        raise DatabaseRejected(f"{where}: {error}") from error
+        raise DatabaseRejected(f"{server_address}: {error}") from error
     except TimeoutError as error:
-        raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - started_at:.0f} s") from error
+        raise DatabaseUnreachable(
+            f"{server_address} did not respond within {time.monotonic() - started_at:.0f} s"
+        ) from error
     except asyncpg.TargetServerAttributeNotMatched as error:
-        raise DatabaseUnreachable(f"{where} is read-only") from error
+        raise DatabaseUnreachable(f"{server_address} is read-only") from error
     except (asyncpg.PostgresError, *_CONNECTION_ERRORS, ValueError) as error:
-        raise DatabaseUnreachable(f"{where}: {error}") from error
-    return PostgresqlConnection(connection, where)
+        raise DatabaseUnreachable(f"{server_address}: {error}") from error
+    return PostgresqlConnection(connection, server_address)

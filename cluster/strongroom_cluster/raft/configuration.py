@@ -132,8 +132,8 @@ class ClusterConfiguration:
         if self.members.format >= LATEST_FORMAT and self.quorum_recovery is None:
             return None
         common_format = find_common_format(self.members, self._context.name, self.connected)
-        is_decided = self._context.journal.members_index <= self._raft.commit_index
-        if is_decided and (self.is_recovering_quorum or common_format > self.members.format):
+        is_committed = self._context.journal.members_index <= self._raft.commit_index
+        if is_committed and (self.is_recovering_quorum or common_format > self.members.format):
             return replace(self.members, format=common_format)
         return None
 
@@ -150,9 +150,9 @@ class ClusterConfiguration:
 
     # Peers
 
-    def connect(self, peer: str, reads: int) -> None:
+    def connect(self, peer: str, peer_format: int) -> None:
         """Record that a peer is reachable and which format it reads. Earlier in-flight messages are lost."""
-        self.connected[peer] = reads
+        self.connected[peer] = peer_format
         self._raft.connect(peer)
         progress = self.progress.get(peer)
         if progress is not None and progress.acked:
@@ -201,7 +201,9 @@ class ClusterConfiguration:
             if not self._raft.is_leader or deadline <= current_time or self.progress[name].acked >= self._members_index
         }
         if released_peers:
-            self.removed_peers = {name: left for name, left in self.removed_peers.items() if name not in released_peers}
+            self.removed_peers = {
+                name: removal for name, removal in self.removed_peers.items() if name not in released_peers
+            }
             self._update_peers()
 
     def update_disk_outlook(self) -> None:

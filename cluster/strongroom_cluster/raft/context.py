@@ -44,8 +44,8 @@ class SnapshotWriter(Protocol):
         """Return the error that makes the snapshot unusable, if one has occurred."""
         ...
 
-    def write(self, data: bytes, stored: Callable[[], None]) -> None:
-        """Accept the next chunk and call `stored` once it is written or the write has failed."""
+    def write(self, data: bytes, on_stored: Callable[[], None]) -> None:
+        """Accept the next chunk and call `on_stored` once it is written or the write has failed."""
         ...
 
     def finish(self, on_done: Callable[[BaseException | None], None]) -> None:
@@ -68,12 +68,12 @@ class SnapshotWriter(Protocol):
 class StageWriter(Protocol):
     """An incoming state that is being staged for a restore."""
 
-    def write(self, data: bytes, stored: StoredCallback) -> None:
-        """Accept the next chunk and call `stored`, possibly later."""
+    def write(self, data: bytes, on_stored: StoredCallback) -> None:
+        """Accept the next chunk and call `on_stored`, possibly later."""
         ...
 
-    def finish(self, stored: StoredCallback) -> None:
-        """Verify the state, make it durable under its ID, and call `stored`."""
+    def finish(self, on_stored: StoredCallback) -> None:
+        """Verify the state, make it durable under its ID, and call `on_stored`."""
         ...
 
     def close(self) -> None:

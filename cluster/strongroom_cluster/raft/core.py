@@ -1,7 +1,7 @@
 """One node's consensus logic. The driver provides the clock, network, disk and event loop.
 
-The driver calls `receive` for each message, and `pump` on every tick and soon after `wake`. It writes what `next_write`
-returns and then calls `synced`. Every method runs to completion without blocking.
+The driver calls `receive` for each message, and `pump` on every tick and soon after `wake`. It writes what
+`take_next_write` returns and then calls `on_synced`. Every method runs to completion without blocking.
 """
 
 from collections.abc import Callable
@@ -101,8 +101,8 @@ class RaftCore:
     @property
     def lacks_space(self) -> bool:
         """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
-        is_short = self.configuration.outlook.lacks_space or self.entries.undecided > self.raft.applied_index
-        return is_short and self.raft.is_leader
+        is_low_on_space = self.configuration.outlook.lacks_space or self.entries.undecided > self.raft.applied_index
+        return is_low_on_space and self.raft.is_leader
 
     def propose(self, command: bytes, on_settled: RestoreCallback) -> int:
         """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
@@ -191,10 +191,10 @@ class RaftCore:
 
     # Participation
 
-    def on_connected(self, peer: str, reads: int = OLDEST_FORMAT) -> None:
-        """Handle a new connection to a peer that reads format `reads`. Earlier in-flight messages are lost."""
+    def on_connected(self, peer: str, peer_format: int = OLDEST_FORMAT) -> None:
+        """Handle a new connection to a peer that reads format `peer_format`. Earlier in-flight messages are lost."""
         self.events.log(RaftEvent.CONNECTED, peer=peer)
-        self.configuration.connect(peer, reads)
+        self.configuration.connect(peer, peer_format)
         self.wake()
 
     def on_disconnected(self, peer: str) -> None:
@@ -279,7 +279,7 @@ class RaftCore:
                 self.elections.step_down("no space for its first entry")
 
     def take_next_write(self) -> JournalWrite | None:
-        """Return the next journal write, or None. Call `synced` before requesting another."""
+        """Return the next journal write, or None. Call `on_synced` before requesting another."""
         journal = self.journal
         if not journal.is_dirty or journal.is_writing or self.failure is not None:
             return None

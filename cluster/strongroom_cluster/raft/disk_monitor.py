@@ -18,14 +18,16 @@ class DiskMonitor:
         self._configuration = configuration
         self._transfer_not_before = 0.0  # earliest time to transfer leadership for lack of space
 
-    def record_write_result(self, part: DiskConsumer, *, is_full: bool) -> None:
+    def record_write_result(self, consumer: DiskConsumer, *, is_full: bool) -> None:
         """Record whether a write to the journal or the store failed for lack of space."""
-        if self._context.space.record_write_result(part, now(), is_full=is_full):
+        if self._context.space.record_write_result(consumer, now(), is_full=is_full):
             if is_full:
-                self._context.events.log(RaftEvent.DISK_FULL, part=part.value, applied_index=self._raft.applied_index)
+                self._context.events.log(
+                    RaftEvent.DISK_FULL, part=consumer.value, applied_index=self._raft.applied_index
+                )
                 self._transfer_not_before = now()
             else:
-                self._context.events.log(RaftEvent.DISK_SPACE, part=part.value)
+                self._context.events.log(RaftEvent.DISK_SPACE, part=consumer.value)
             self._configuration.update_disk_outlook()
 
     def record_free_space(self, free_bytes: int) -> bool:

@@ -49,7 +49,7 @@ class Elections:
         self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
         self._is_pre_elected = False
         self._is_transfer = False
-        self._unsaved_until = 0.0
+        self._save_retry_at = 0.0
 
     # Leader contact
 
@@ -106,7 +106,7 @@ class Elections:
         self._cancel_pre_vote()
         self._step_down_reason = REASON_TRANSFERRED if self._transfer.successor is not None else REASON_NEWER_TERM
         try:
-            if now() >= self._unsaved_until:
+            if now() >= self._save_retry_at:
                 self._raft.become_follower(term)
                 return True
         except JournalFull as error:
@@ -255,8 +255,8 @@ class Elections:
 
     def _record_save_failure(self, error: JournalFull) -> None:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
-        if self._unsaved_until <= now():
-            self._unsaved_until = now() + RETRY_SECONDS
+        if self._save_retry_at <= now():
+            self._save_retry_at = now() + RETRY_SECONDS
             self._context.events.log(RaftEvent.VOTE_NOT_SAVED, term=self._raft.term, reason=str(error))
 
     # Callbacks that pysyncobj invokes

@@ -71,7 +71,7 @@ class RaftLog(NotifyingLog):
 
     @property
     def traceable_term(self) -> int:
-        """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
+        """Return the known leader's term if that leader tags its writes for other nodes (`traces.py`), else 0."""
         return self.core.raft.term if self.core.raft.leader and self.members.format >= FIRST_TAGGING_FORMAT else 0
 
     @property
@@ -270,9 +270,9 @@ class RaftLog(NotifyingLog):
             self._read_batcher.close_batch()
             self.core.receive(peer, message)
 
-    def on_connected(self, peer: str, reads: int) -> None:
+    def on_connected(self, peer: str, peer_format: int) -> None:
         """Report a new connection to the core."""
-        self.core.on_connected(peer, reads)
+        self.core.on_connected(peer, peer_format)
 
     def on_disconnected(self, peer: str) -> None:
         """Report a lost connection to the core."""
@@ -343,14 +343,14 @@ class RaftLog(NotifyingLog):
         self._notifier.set_applied_index(self.core.raft.applied_index, self.core.fail)
 
     def _publish_state(self) -> None:
-        watchers, failure = self._notifier, self.core.failure
+        notifier, failure = self._notifier, self.core.failure
         if failure is not None:
-            if watchers.state is not LeadershipState.FAILED:
-                watchers.set_state(LeadershipState.FAILED)
+            if notifier.state is not LeadershipState.FAILED:
+                notifier.set_state(LeadershipState.FAILED)
                 self._proposals.fail_all(ProposalOutcomeUnknown, "the log failed")
                 self._on_failure(failure)
             return
         self._proposals.drop_resolved()
-        watchers.set_state(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
-        watchers.set_disk_full(is_full=self.core.lacks_space)
-        watchers.set_leader(self.core.raft.leader)
+        notifier.set_state(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
+        notifier.set_disk_full(is_full=self.core.lacks_space)
+        notifier.set_leader(self.core.raft.leader)

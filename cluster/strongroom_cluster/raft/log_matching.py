@@ -28,11 +28,11 @@ class DeferredAck:
     def __init__(self) -> None:
         self.due: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
 
-    def defer(self, leader: str, term: int, verified: int, number: int) -> None:
+    def defer(self, leader: str, term: int, verified: int, round_number: int) -> None:
         """Defer a response to the latest round, covering all entries received from this leader in this term."""
         if self.due is not None and self.due[:2] == (leader, term):
             verified = max(verified, self.due[2])
-        self.due = (leader, term, verified, number)
+        self.due = (leader, term, verified, round_number)
 
     def drop(self) -> None:
         """Discard the deferred response, for example because it belongs to an earlier term."""

@@ -35,7 +35,7 @@ class RaftStats:
     elections_started: int = 0
     elections_won: int = 0
     quorums_lost: int = 0  # step-downs because no majority responded
-    leaders_followed: int = 0  # leaders followed
+    leaders_followed: int = 0  # leader changes seen as a follower
     leadership_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
     transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
     contact_seconds: ObservationRing = field(

@@ -108,7 +108,7 @@ class RaftStore:
     """
 
     def __init__(
-        self, settings: RaftSettings, files: StoreFiles, copies: StateSources, log: RaftLog, transport: MTLSTransport,
+        self, settings: RaftSettings, files: StoreFiles, sources: StateSources, log: RaftLog, transport: MTLSTransport,
         clock: Clock, handle_forwarded: ForwardHandler,
     ) -> None:  # fmt: skip
         self.settings = settings
@@ -120,19 +120,19 @@ class RaftStore:
         self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
-        self.stages = copies.stages
-        self.history = copies.history
-        self.traces = copies.machine.machine.traces
+        self.stages = sources.stages
+        self.history = sources.history
+        self.traces = sources.machine.machine.traces
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
-        self._copies = copies
+        self._sources = sources
         self._saved_records: list[bytes | None] = []  # the `_BOOTSTRAP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
         log.watch_leader(self._on_leader_change)
         log.watch_disk_full(self.group.reject_queued_writes)
-        copies.machine.on_replaced.append(self._on_store_replaced)
+        sources.machine.on_replaced.append(self._on_store_replaced)
 
     def _describe_shortage(self) -> str:
         core = self.log.core
@@ -197,7 +197,7 @@ class RaftStore:
         await self.log.close()
         self.log.core.journal.acknowledged.close()
         self.barrier.seal()
-        self._copies.snapshots.close()
+        self._sources.snapshots.close()
         self.stages.close()
         await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
@@ -234,7 +234,7 @@ class RaftStore:
 
     def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a view of the current state, readable on another thread, and its last applied index and term."""
-        machine = self._copies.machine
+        machine = self._sources.machine
         return self._files.backend.open_read_view(), machine.applied_index, machine.applied_term
 
     def _on_store_replaced(self) -> None:
@@ -308,18 +308,18 @@ def _open_store(
         if journal.last_index < machine.applied_index and watermark.load()[0] > EMPTY_LOG_END:
             journal.reset_if_behind(backend, machine.applied_index)
         _replay_committed(raft_machine, journal, load_commit_index(path))
-        consensus = RaftJournal(
+        raft_journal = RaftJournal(
             journal,
             FileVoteStore(path / VOTE_FILE),
             (machine.applied_index, machine.applied_term),
             watermark_storage=watermark,
             trailing_entries=settings.trailing_entries,
         )
-        quorum_recovery = _prepare_recovery(path, settings.node_id, machine, consensus, clock())
+        quorum_recovery = _prepare_recovery(path, settings.node_id, machine, raft_journal, clock())
         reserve = compute_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
         context = RaftContext(
             name=settings.node_id,
-            journal=consensus,
+            journal=raft_journal,
             machine=raft_machine,
             network=transport,
             timings=settings.timings,
@@ -344,15 +344,15 @@ def _open_store(
 
 
 def _prepare_recovery(
-    path: Path, node_id: str, machine: StateMachine, consensus: RaftJournal, now: float
+    path: Path, node_id: str, machine: StateMachine, raft_journal: RaftJournal, now: float
 ) -> QuorumRecovery | None:
     """Begin or resume a recovery from `peers.json`, if there is one, and handle missing acknowledged entries."""
     stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
-    members = stored if consensus.latest_members is None else _decode_stored_members(consensus.latest_members[1])
-    begin_quorum_recovery(path, node_id, members, consensus.last_index, now)
+    members = stored if raft_journal.latest_members is None else _decode_stored_members(raft_journal.latest_members[1])
+    begin_quorum_recovery(path, node_id, members, raft_journal.last_index, now)
     quorum_recovery = load_quorum_recovery(path, stored)
     _handle_missing_entries(
-        consensus, is_sole_voter=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
+        raft_journal, is_sole_voter=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
     )
     return quorum_recovery
 

@@ -161,7 +161,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     term: int
     commit_index: int  # the highest index that this node knows to be committed
     applied_index: int
-    opening_index: int  # the first entry of this node's latest term as leader
+    opening_index: int  # the no-op entry that starts this node's latest term as leader
     election_deadline: float  # when the election timeout elapses
     is_successor: bool  # whether the leader has sent this node TimeoutNow
 

@@ -66,8 +66,8 @@ class TransportReceiver(Protocol):
         """Handle a message from an authenticated peer."""
         ...
 
-    def on_connected(self, peer: str, reads: int) -> None:
-        """Handle a new connection to a peer that reads format `reads` and all older formats."""
+    def on_connected(self, peer: str, peer_format: int) -> None:
+        """Handle a new connection to a peer that reads format `peer_format` and all older formats."""
         ...
 
     def on_disconnected(self, peer: str) -> None:
@@ -169,9 +169,9 @@ class MTLSTransport:
     async def _keep_connected(self, peer: str) -> None:
         """Dial a peer whenever it is disconnected. The lower ID waits longer, because the other's connection wins."""
         timings = self._timings
-        wait = timings.reconnect_seconds if self.name > peer else 3 * timings.reconnect_seconds
+        redial_seconds = timings.reconnect_seconds if self.name > peer else 3 * timings.reconnect_seconds
         if self.name < peer:
-            await asyncio.sleep(wait)
+            await asyncio.sleep(redial_seconds)
         now = asyncio.get_running_loop().time
         last_connected_at = now()
         while True:
@@ -187,7 +187,7 @@ class MTLSTransport:
                         self.rejection_log.report_rejection(str(error), peer)
                     elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
                         self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no answer")
-            await asyncio.sleep(wait)
+            await asyncio.sleep(redial_seconds)
 
     def _is_connected(self, peer: str) -> bool:
         link = self._links.get(peer)
@@ -225,7 +225,7 @@ class MTLSTransport:
             previous_link.abort()
         self._links[peer] = link
         link.traffic = self.traffic.setdefault(peer, link.traffic)
-        self._receiver.on_connected(peer, link.reads)
+        self._receiver.on_connected(peer, link.peer_format)
 
     def admit_link(self, link: "_Link") -> bool:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
@@ -278,7 +278,7 @@ class _Link(asyncio.Protocol):
         self.is_dialed = is_dialed
         self.is_stale = False  # whether the peer's CA is no longer trusted
         self.peer = ""
-        self.reads = OLDEST_FORMAT  # the latest format that the peer reads
+        self.peer_format = OLDEST_FORMAT  # the latest format that the peer reads
         self.traffic = PeerTraffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -289,7 +289,7 @@ class _Link(asyncio.Protocol):
         """Identify the peer from its verified certificate and send the greeting."""
         self._transport = cast("asyncio.Transport", transport)
         try:
-            self.peer, self.reads = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
+            self.peer, self.peer_format = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
             self._owner.rejection_log.report_rejection(str(error), str(transport.get_extra_info("peername")))
             self.abort()
@@ -303,7 +303,7 @@ class _Link(asyncio.Protocol):
 
     def send_message(self, message: Message) -> None:
         """Send a message in a format that the peer reads. Drop it if the peer does not support its type."""
-        body = encode(message) if self.reads > OLDEST_FORMAT else encode_for_first_release(message)
+        body = encode(message) if self.peer_format > OLDEST_FORMAT else encode_for_first_release(message)
         if body is not None:
             self.send(body)
 

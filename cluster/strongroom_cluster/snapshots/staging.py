@@ -234,9 +234,9 @@ class FileStagedStates:
 class _SharedStore:
     """A staged store shared by several readers, because LMDB opens a file once per process. `closed` is called once."""
 
-    def __init__(self, directory: Path, closed: Callable[[], None]) -> None:
+    def __init__(self, directory: Path, on_close: Callable[[], None]) -> None:
         self._store = LMDBBackend(directory, read_only=True)
-        self._closed = closed
+        self._on_close = on_close
         self._readers = 0
         self._is_open = True
 
@@ -255,7 +255,7 @@ class _SharedStore:
         if self._is_open:
             self._is_open = False
             self._store.close()
-            self._closed()
+            self._on_close()
 
 
 class _SharedReadView:
@@ -282,11 +282,11 @@ class StageReceiver:
         self._draft: StageDraft | None = None
         self._is_closed = False
 
-    def write(self, data: bytes, stored: StoredCallback) -> None:
-        """Queue the next chunk and call `stored` with the result."""
-        _notify_when_done(self._executor.submit(self._put, data), stored)
+    def write(self, data: bytes, on_stored: StoredCallback) -> None:
+        """Queue the next chunk and call `on_stored` with the result."""
+        _notify_when_done(self._executor.submit(self._put, data), on_stored)
 
-    def finish(self, stored: StoredCallback) -> None:
+    def finish(self, on_stored: StoredCallback) -> None:
         """Verify the hash, sync the state and store it under its ID."""
 
         def on_finished(error: BaseException | None) -> None:
@@ -296,7 +296,7 @@ class StageReceiver:
                     self._stages.adopt(draft, self._stage)
                 except OSError as failure:
                     error = failure
-            stored(error)
+            on_stored(error)
 
         _notify_when_done(self._executor.submit(self._finish_draft), on_finished)
 
@@ -325,8 +325,8 @@ class StageReceiver:
             self._draft = None
 
 
-def _notify_when_done(future: Future[None], stored: StoredCallback) -> None:
-    asyncio.wrap_future(future).add_done_callback(lambda finished: stored(finished.exception()))
+def _notify_when_done(future: Future[None], on_stored: StoredCallback) -> None:
+    asyncio.wrap_future(future).add_done_callback(lambda finished: on_stored(finished.exception()))
 
 
 def write_restore_metadata(directory: Path, before: Backend, index: int, term: int) -> None:

@@ -33,7 +33,7 @@ class ActiveDuties:
         self._changed = asyncio.Event()
         self._is_stale = False
         self._tracking_task: asyncio.Task[None] | None = None
-        self._first: asyncio.Future[None] | None = None
+        self._first_attempt: asyncio.Future[None] | None = None
         log.watch(self._on_state_change)
 
     @property
@@ -48,14 +48,14 @@ class ActiveDuties:
         """
         loop = asyncio.get_running_loop()
         if self._state is LeadershipState.ACTIVE:
-            self._first = loop.create_future()
+            self._first_attempt = loop.create_future()
         self._tracking_task = loop.create_task(self._track_leadership(), name="activity")
-        first = self._first
-        if first is not None:
+        first_attempt = self._first_attempt
+        if first_attempt is not None:
             try:
-                await first
+                await first_attempt
             finally:
-                self._first = None
+                self._first_attempt = None
 
     async def stop(self) -> None:
         """Stop the duties and stop tracking leadership. Idempotent."""
@@ -113,13 +113,13 @@ class ActiveDuties:
 
     def _report_first_attempt(self, error: Exception | None) -> None:
         """Report the result of the first attempt to the caller waiting in `start`."""
-        first = self._first
-        if first is None or first.done():
+        first_attempt = self._first_attempt
+        if first_attempt is None or first_attempt.done():
             return
         if error is None:
-            first.set_result(None)
+            first_attempt.set_result(None)
         else:
-            first.set_exception(error)
+            first_attempt.set_exception(error)
 
     async def _stop_duties(self) -> None:
         if self.is_on_duty:

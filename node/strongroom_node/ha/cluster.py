@@ -209,7 +209,7 @@ class RaftCluster(ClusterComponents):
             return
         await self.roster.store_record(node_id, record)
         if is_moved:
-            await self.membership.change(lambda now: now.with_learner(node_id, address))
+            await self.membership.change(lambda current: current.with_learner(node_id, address))
             _log.info("member address updated", node_id=node_id, address=address)
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:

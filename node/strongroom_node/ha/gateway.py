@@ -45,7 +45,7 @@ INDEX_TIMEOUT_SECONDS: Final = 2.0
 _NEEDS_ACTIVE_NODE: Final = frozenset({Where.USUAL, Where.ACTIVE})
 _OWN: Final = Where.OWN
 _RETRY_SECONDS: Final = 0.05
-_CUT_OFF: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
+_NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _NO_FORWARDING: Final = "X-Vault-No-Request-Forwarding"
 _FORWARD: Final = "X-Vault-Forward"
@@ -196,41 +196,41 @@ class Gateway:
         handles the request and confirms its leadership concurrently. A committed write is proof in itself, because only
         the leader can commit it. Raises NotActive if nothing was written and another node must handle the request.
         """
-        proof: asyncio.Future[int | None] | None = None
+        confirmation: asyncio.Future[int | None] | None = None
         is_read = request.operation in READ_OPERATIONS
         if not active_term or (is_read and self._log.is_behind):
             await self._obtain_read_index(deadline)
             active_term = 0  # no confirmation is needed
-        elif is_read and (proof := self._log.confirm_leadership(active_term)) is None:
+        elif is_read and (confirmation := self._log.confirm_leadership(active_term)) is None:
             active_term = 0
         if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
-        changes = self._create_write_tracker(request)
-        before = CURRENT_WRITES.set(changes)
+        request_writes = self._create_write_tracker(request)
+        context_token = CURRENT_WRITES.set(request_writes)
         try:
             response = await self._run(request)
         except NotActive as error:
-            if not changes.has_no_effect:
+            if not request_writes.has_no_effect:
                 raise CommitUnknown("this node lost leadership half-way") from error
             raise
         except LogBusy:
             raise  # reveals nothing about the state, and a full disk may prevent confirming leadership
         except (RequestError, StorageError):
-            await self._confirm_response(request, changes, active_term, proof, deadline)
+            await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
             raise
         finally:
-            CURRENT_WRITES.reset(before)
-            request.has_effect = request.has_effect or not changes.has_no_effect
-        if active_term or changes.basis is not None:
-            await self._confirm_response(request, changes, active_term, proof, deadline)
-        if self._log.era != changes.era and not _can_skip_leadership_check(request, changes):
+            CURRENT_WRITES.reset(context_token)
+            request.has_effect = request.has_effect or not request_writes.has_no_effect
+        if active_term or request_writes.basis is not None:
+            await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
+        if self._log.era != request_writes.era and not _can_skip_leadership_check(request, request_writes):
             # The request was authorized against one state and its response was read from another.
             raise Unavailable("a snapshot was restored during this request; retry it")
-        request.index = changes.index
+        request.index = request_writes.index
         return response
 
     def _create_write_tracker(self, request: Request) -> RequestWrites:
-        """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
+        """Create the tracker for a request's writes, which are tagged if the forwarding node will look for them."""
         active_term, era = request.lead, self._log.era
         return (
             RequestWrites(era, request=request.id, has_lost_leadership=lambda: self._log.active_term != active_term)
@@ -241,35 +241,35 @@ class Gateway:
     async def _confirm_response(
         self,
         request: Request,
-        changes: RequestWrites,
+        request_writes: RequestWrites,
         active_term: int,
-        proof: asyncio.Future[int | None] | None,
+        confirmation: asyncio.Future[int | None] | None,
         deadline: float,
     ) -> None:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
-        if changes.basis is not None:
-            await changes.wait_for_seen_writes()
-        if active_term and not _can_skip_leadership_check(request, changes):
-            await self._confirm_leadership(request, active_term, proof, deadline)
+        if request_writes.basis is not None:
+            await request_writes.wait_for_seen_writes()
+        if active_term and not _can_skip_leadership_check(request, request_writes):
+            await self._confirm_leadership(request, active_term, confirmation, deadline)
 
     async def _confirm_leadership(
-        self, request: Request, active_term: int, proof: asyncio.Future[int | None] | None, deadline: float
+        self, request: Request, active_term: int, confirmation: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
-        """Wait for confirmation that this node was active throughout. `proof` may be a check already in progress.
+        """Verify that this node was active throughout. `confirmation` may be a check that is already in progress.
 
         If another node has taken over, the response may miss writes that it acknowledged. This then raises NotActive if
         the request certainly had no effect, and otherwise Unavailable.
         """
-        proof = proof or self._log.confirm_leadership(active_term)
-        while proof is not None and await proof is None:
+        confirmation = confirmation or self._log.confirm_leadership(active_term)
+        while confirmation is not None and await confirmation is None:
             if self._log.active_term != active_term:
                 if _is_read_only(request):
                     raise NotActive("another node has become active")
                 raise Unavailable("another node became active during this request; retry it")
             if time.monotonic() >= deadline:
-                raise Unavailable(_CUT_OFF)
+                raise Unavailable(_NO_QUORUM_MESSAGE)
             await self._log.wait_for_change(_RETRY_SECONDS)
-            proof = self._log.confirm_leadership(active_term)
+            confirmation = self._log.confirm_leadership(active_term)
 
     async def _wait_for_index(self, index: int) -> None:
         if not await self._log.wait_until_applied(index, INDEX_TIMEOUT_SECONDS):
@@ -281,7 +281,7 @@ class Gateway:
                 return await self._log.read_index()
             except ProposalRejected as error:
                 if time.monotonic() >= deadline:
-                    raise NoActiveNode(_CUT_OFF) from error
+                    raise NoActiveNode(_NO_QUORUM_MESSAGE) from error
             await self._log.wait_for_change(_RETRY_SECONDS)
 
     # Forwarding
@@ -332,7 +332,7 @@ class Gateway:
         try:
             while (writes := self._traces.find_writes(request.id)) is None:
                 if time.monotonic() >= deadline:
-                    raise Unavailable(_CUT_OFF) from unknown_outcome
+                    raise Unavailable(_NO_QUORUM_MESSAGE) from unknown_outcome
                 await self._log.wait_until_applied(self._log.applied_index + 1, deadline - time.monotonic())
             if not writes:
                 raise _NothingWritten from unknown_outcome
@@ -372,9 +372,9 @@ class Gateway:
         return RedirectToActive(address) if address else NoActiveNode("no active Vault instance found")
 
 
-def _can_skip_leadership_check(request: Request, changes: RequestWrites) -> bool:
+def _can_skip_leadership_check(request: Request, request_writes: RequestWrites) -> bool:
     """Return whether a response needs no leadership check: the request wrote, or concerns only this node."""
-    return not changes.has_no_effect or _is_node_local(request)
+    return not request_writes.has_no_effect or _is_node_local(request)
 
 
 def _is_read_only(request: Request) -> bool:

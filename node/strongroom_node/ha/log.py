@@ -16,7 +16,7 @@ class GatewayLog(OrderedLog, Protocol):
 
     @property
     def traceable_term(self) -> int:
-        """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
+        """Return the known leader's term if that leader tags its writes for other nodes (`traces.py`), else 0."""
         ...
 
     @property

@@ -49,7 +49,7 @@ _RETRY_SECONDS: Final = 0.25
 
 
 class RootKeyDistributor:
-    """One node's part in root key distribution. `lost` is called with a reason if it cannot obtain the current key."""
+    """One node's part in root key distribution. `on_failure` gets the reason if the current key is unobtainable."""
 
     def __init__(self, store: ClusterStore, on_failure: Callable[[str], None]) -> None:
         self._store = store

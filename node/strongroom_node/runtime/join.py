@@ -29,7 +29,14 @@ _log = structlog.get_logger("core.ha")
 RETRY_INTERVAL_SECONDS: Final = 2.0
 """The delay between join attempts, as in Vault."""
 
-_REASONS: Final = (JoinUnavailable, RequestError, UnwrapFailed, SealUnavailable, SealRefused, SealConfigInvalid)
+_RETRYABLE_ERRORS: Final = (
+    JoinUnavailable,
+    RequestError,
+    UnwrapFailed,
+    SealUnavailable,
+    SealRefused,
+    SealConfigInvalid,
+)
 """The errors after which a join may be retried."""
 
 
@@ -41,7 +48,7 @@ class ClusterJoiner:
         self._seal_manager = seal_manager
         self._is_removed = is_removed
         self._background = LoopSupervisor()
-        self._repeats = LogLimiter(time.monotonic)
+        self._log_limiter = LogLimiter(time.monotonic)
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, retries: bool) -> bool:
         """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
@@ -55,10 +62,10 @@ class ClusterJoiner:
             return True
         for target in targets:
             target.validate()
-        client = self._request_invitation(targets, non_voter=non_voter)
+        client = self._create_client(targets, non_voter=non_voter)
         try:
-            await self._request_from_target(client)
-        except _REASONS as error:
+            await self._request_and_accept_invitation(client)
+        except _RETRYABLE_ERRORS as error:
             if not retries:
                 raise BadRequest(f"failed to join raft cluster: {error}") from error
             self.start(targets, non_voter=non_voter)
@@ -81,7 +88,7 @@ class ClusterJoiner:
 
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""
-        client = self._request_invitation(targets, non_voter=non_voter)
+        client = self._create_client(targets, non_voter=non_voter)
         self._seal_manager.is_joining = True
         self._background.start("joining", lambda: self._retry_join(client))
 
@@ -89,19 +96,21 @@ class ClusterJoiner:
         """Stop retrying."""
         await self._background.stop()
 
-    def _request_invitation(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> JoinClient:
+    def _create_client(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> JoinClient:
         settings = self._store.settings
         return JoinClient(JoinCandidate(settings.node_id, settings.address, non_voter, LATEST_FORMAT), targets)
 
-    async def _request_from_target(self, client: JoinClient) -> None:
+    async def _request_and_accept_invitation(self, client: JoinClient) -> None:
         invitation = await client.request_invitation()
-        self._repeats.log(_log.info, "join invitation received", address=invitation.address, seal=invitation.seal_kind)
+        self._log_limiter.log(
+            _log.info, "join invitation received", address=invitation.address, seal=invitation.seal_kind
+        )
         await self._seal_manager.accept_invitation(PendingMember(client, invitation, self._store))
 
     async def _retry_join(self, client: JoinClient) -> None:
         while not self._seal_manager.is_initialized:
             try:
-                await self._request_from_target(client)
-            except _REASONS as error:
-                self._repeats.log(_log.info, "join failed; retrying", reason=str(error))
+                await self._request_and_accept_invitation(client)
+            except _RETRYABLE_ERRORS as error:
+                self._log_limiter.log(_log.info, "join failed; retrying", reason=str(error))
                 await asyncio.sleep(RETRY_INTERVAL_SECONDS)

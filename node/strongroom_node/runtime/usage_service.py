@@ -64,10 +64,10 @@ class UsageService:
         self._pending: dict[str, CounterTable] = {}
         self._pending_size = 0
         self._flush_lock = asyncio.Lock()
-        self._is_filling = asyncio.Event()
+        self._flush_requested = asyncio.Event()
         self._written_namespaces: dict[str, None] = {}
         self._has_written = asyncio.Event()
-        process.add_filling_listener(self._is_filling.set)
+        process.add_filling_listener(self._flush_requested.set)
 
     # --- on every node
 
@@ -76,10 +76,10 @@ class UsageService:
         while self._process.is_enabled:
             with suppress(TimeoutError):
                 async with asyncio.timeout(FLUSH_INTERVAL_SECONDS):
-                    await self._is_filling.wait()
+                    await self._flush_requested.wait()
             if not await self.flush():
                 await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # a full table must not retry at once
-            self._is_filling.clear()
+            self._flush_requested.clear()
 
     async def flush(self) -> bool:
         """Deliver all counters, and return whether that succeeded. Those that were rejected wait for the next flush."""
@@ -110,7 +110,7 @@ class UsageService:
             self._add_pending(namespace_id, decode_chunk(chunk))
             await asyncio.sleep(0)
         if self._pending_size >= COUNTERS_MAX // 2:
-            self._is_filling.set()
+            self._flush_requested.set()
 
     async def handle_flush_request(self) -> ForwardedResponse:
         """Flush for the active node, which is about to query the counters."""

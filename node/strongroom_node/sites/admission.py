@@ -172,8 +172,8 @@ class CoreSiteGate(SiteGate):
             return
         route, path = self._context.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
-        is_closed = OnSecondary.REKEY_ACCESS in rule and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
-        if matched is None or not matched[0].unauthenticated or is_closed:
+        needs_token = OnSecondary.REKEY_ACCESS in rule and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
+        if matched is None or not matched[0].unauthenticated or needs_token:
             raise NoActiveNode(TOKEN_UNVERIFIABLE)
         request.token = ""
 

@@ -83,7 +83,7 @@ class SiteContext:
         self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
         self._verified_position = Position()  # an idle secondary repeats its position, whose write may be on disk
         self._reported_encryptions = (0, 0)  # a key term, and its count at the last pull
-        self.barrier.add_format_check(self._other_sites_read)
+        self.barrier.add_format_check(self._is_format_readable_by_other_sites)
 
     @property
     def cluster(self) -> SiteCluster:
@@ -168,7 +168,7 @@ class SiteContext:
         )
         return status.encryptions - reported_count if term == status.term else 0
 
-    def _other_sites_read(self, number: int) -> bool:
+    def _is_format_readable_by_other_sites(self, number: int) -> bool:
         return all(number <= link.peer_format for link in self.store.state.links.values() if link.peer_keys)
 
     def _is_restoring(self) -> bool:

@@ -31,7 +31,7 @@ def fence(state: SiteState, site: str, peer: SiteView) -> SiteState:
 
 
 async def observe_peer(context: SiteContext, sender: Link, peer: SiteView) -> None:
-    """Store what an authenticated message says about its sender, and give way to a later timeline."""
+    """Store what an authenticated message says about its sender, and step down for a later timeline."""
     store = context.store
     link = store.state.links.get(sender.id)
     is_known = link is not None and (link.peer_addresses, link.peer_format) == (peer.addresses, peer.format)

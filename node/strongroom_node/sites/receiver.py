@@ -39,20 +39,20 @@ DIVERGED: Final = (
 
 
 class LogReceiver:
-    """Does whatever the phase of a secondary requires."""
+    """Pulls the log, makes a full copy or builds a loss report, depending on the secondary's phase."""
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
         self.complete_time = 0.0
         """The primary's time at the last pull that reached the end of its log."""
         self._context, self._store, self._client = context, context.store, client
-        self._copies_in_a_row = 0
+        self._consecutive_copies = 0
 
     async def run(self) -> None:
         """Follow the primary until canceled."""
         failures = 0
         while True:
             try:
-                delay = await self._take_step()
+                delay = await self._run_iteration()
                 failures = 0
             except (RequestError, StorageError, ClusterError, OSError) as error:
                 failures += 1
@@ -64,7 +64,7 @@ class LogReceiver:
 
     def reset(self) -> None:
         """Start without a delay, because the operator has named a primary."""
-        self._copies_in_a_row, self.complete_time, self._context.problem = 0, 0.0, ""
+        self._consecutive_copies, self.complete_time, self._context.problem = 0, 0.0, ""
 
     async def pull(self, link: Link, *, may_wait: bool, seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
         """Pull and apply one shipment. It is marked as complete only if it was applied. Raises LinkFailed."""
@@ -82,13 +82,13 @@ class LogReceiver:
         else:
             await self._stop_streaming(shipment)
         if shipment.is_complete:
-            self.complete_time, self._copies_in_a_row, context.problem = shipment.time, 0, ""
+            self.complete_time, self._consecutive_copies, context.problem = shipment.time, 0, ""
             if shipment.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
                 context.current_at = max(context.current_at, sent_at)
         return shipment
 
-    async def _take_step(self) -> float:
-        """Take the next step, and return the delay before the following one."""
+    async def _run_iteration(self) -> float:
+        """Do the work of the current phase once, and return the delay before the next iteration."""
         context, state = self._context, self._store.read_latest()
         if state.needs_report:
             report = await build_loss_report(context, state.surviving)
@@ -97,9 +97,9 @@ class LogReceiver:
             _log.warning("lost writes listed", changes=len(report.changes), exact=report.is_exact)
             return 0.0
         if state.phase is Phase.COPYING:
-            if self._copies_in_a_row:
+            if self._consecutive_copies:
                 context.problem = context.problem or LOG_TOO_SHORT
-                await asyncio.sleep(COPY_BACKOFF.compute_delay(self._copies_in_a_row))
+                await asyncio.sleep(COPY_BACKOFF.compute_delay(self._consecutive_copies))
             await copy_primary(context, self._client, state.links[state.upstream], self._count_copy)
             return 0.0
         if state.phase is not Phase.STREAMING:
@@ -109,7 +109,7 @@ class LogReceiver:
         return max(0.0, started + PULL_INTERVAL_SECONDS - time.monotonic()) if shipment.is_complete else 0.0
 
     def _count_copy(self) -> None:
-        self._copies_in_a_row += 1
+        self._consecutive_copies += 1
 
     def _is_current(self, link: Link, progress: Progress) -> bool:
         """Return whether the role, the primary and the position are still those of a pull."""

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
     from strongroom_node.workers.process import WorkerProcess
 
-_DONE: Final = ForwardedResponse({}, b"")
+_EMPTY_RESPONSE: Final = ForwardedResponse({}, b"")
 
 
 class WorkerHandlers:
@@ -62,7 +62,7 @@ class WorkerHandlers:
         self._log = log
         self._store = store
         self._locks_memory = locks_memory
-        self._kinds: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
+        self._handlers_by_kind: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             REQUEST[KIND]: self._handle_request,
             NODE_REQUEST[KIND]: self._handle_local_request,
             STARTUP[KIND]: self._build_startup_settings,
@@ -75,7 +75,7 @@ class WorkerHandlers:
     async def handle_message(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
         """Dispatch a worker's message by kind, and return the reply."""
         try:
-            return await self._kinds[forwarded.header[KIND]](process, forwarded.payload)
+            return await self._handlers_by_kind[forwarded.header[KIND]](process, forwarded.payload)
         except RedirectToActive as error:
             return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")
         except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
@@ -117,14 +117,14 @@ class WorkerHandlers:
     async def _build_startup_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
-        orders = StartupSettings(
+        startup_settings = StartupSettings(
             core.components.barrier.keys.root_key(),
             self._store,
             serialize_core_config(core.config),
             self._collect_settings(),
             self._locks_memory(),
         )
-        return ForwardedResponse({}, msgpack.encode(orders))
+        return ForwardedResponse({}, msgpack.encode(startup_settings))
 
     async def _export_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
@@ -144,7 +144,7 @@ class WorkerHandlers:
             await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
         except RecordLost as error:
             return ForwardedResponse({LOST: truncate_reason(str(error))}, b"")
-        return _DONE
+        return _EMPTY_RESPONSE
 
     async def _record_report(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Add a worker's report to the node's metrics and in-flight requests."""
@@ -156,4 +156,4 @@ class WorkerHandlers:
         for milliseconds in report.stalls:
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
         await self._core.usage.accept_worker_counters(report.usage)
-        return _DONE
+        return _EMPTY_RESPONSE

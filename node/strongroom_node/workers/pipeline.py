@@ -129,13 +129,15 @@ def build_pipeline(
 ) -> WorkerPipeline:
     """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
-    async def keep(records: bytes) -> None:
+    async def send_audit_records(records: bytes) -> None:
         response = await sender.forward("", "", RECORDS, records, AUDIT_TIMEOUT_SECONDS)
         if response.header:
             raise RecordLost(response.header.get(LOST, ""))
 
     settings = ClusterSettings(mirror.barrier)
-    audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
+    audit = AuditBroker(
+        DeviceTable(mirror.barrier), AuditForwarder(send_audit_records), partial(settings.read, "audited-headers")
+    )
     namespaces = NamespaceTree(
         NodeServices(mirror.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
     )

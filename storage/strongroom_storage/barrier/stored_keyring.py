@@ -110,7 +110,7 @@ class StoredKeyring:
 
         The new term is needed because anyone who had the old root key can read the terms stored under it.
         `plain_records` stay readable while sealed; `encrypted_records` are encrypted under the new term. Other members
-        must already have received the `successor`. Once the write is queued, cancellation is deferred until it
+        must already have received the new root key. Once the write is queued, cancellation is deferred until it
         completes. Behind a write fence no term is added, because another site numbers the terms.
         """
         keys = self._keys

@@ -134,7 +134,13 @@ class RekeyProgress:
         return self._new_key is not None
 
     def offer(
-        self, nonce: str, share: bytes, threshold: int, word: str = "generation", *, is_authenticated: bool = False
+        self,
+        nonce: str,
+        share: bytes,
+        threshold: int,
+        operation_name: str = "generation",
+        *,
+        is_authenticated: bool = False,
     ) -> list[bytes] | None:
         """Add an old share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""
         if self.is_verifying:
@@ -144,7 +150,9 @@ class RekeyProgress:
             )
         if nonce != self.nonce:
             raise CeremonyRejected(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
-        return _collect_share(self.shares, share, threshold, f"{word} operation", is_authenticated=is_authenticated)
+        return _collect_share(
+            self.shares, share, threshold, f"{operation_name} operation", is_authenticated=is_authenticated
+        )
 
     def begin_verification(self, new_key: bytes, fresh_nonce: str) -> None:
         """Hold the new key until its shares are verified. Call this after the old shares were accepted."""

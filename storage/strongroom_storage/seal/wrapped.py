@@ -22,7 +22,7 @@ WRAPPED_KEY_BYTES_MAX: Final = 6144
 
 _MAGIC: Final = b"SRK\x02"
 _LENGTH: Final = Struct(">H")
-_UNKNOWN_FORM: Final = "the wrapped key has an unknown format"
+_UNKNOWN_FORMAT_MESSAGE: Final = "the wrapped key has an unknown format"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ def open_wrapped(data_key: bytes, envelope: bytes) -> bytes:
 
 def _parse_envelope(envelope: bytes) -> tuple[WrappedKey, int]:
     if not envelope.startswith(_MAGIC):
-        raise UnwrapFailed(_UNKNOWN_FORM)
+        raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)
     try:
         name_at = len(_MAGIC) + 1
         length_at = name_at + envelope[name_at - 1]
@@ -71,7 +71,7 @@ def _parse_envelope(envelope: bytes) -> tuple[WrappedKey, int]:
         body_at = key_at + _LENGTH.unpack_from(envelope, length_at)[0]
         name = envelope[name_at:length_at].decode()
     except (IndexError, ValueError, error):
-        raise UnwrapFailed(_UNKNOWN_FORM) from None
+        raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE) from None
     if body_at > len(envelope):
-        raise UnwrapFailed(_UNKNOWN_FORM)
+        raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)
     return WrappedKey(name, envelope[key_at:body_at]), body_at

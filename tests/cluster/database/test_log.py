@@ -63,13 +63,13 @@ def create_log(database, lease):
 @pytest.mark.parametrize(("term", "index"), [(6, None), (7, 5), (8, 5), (9, None)])
 async def test_leadership_is_proved_only_by_a_row_with_one_of_its_own_terms(term, index):
     log = create_log(FakeDatabase(term), SimpleNamespace(since=7, term=8))
-    assert await log._prove_leadership() == index
+    assert await log._verify_leadership() == index
 
 
 async def test_leadership_is_not_proved_if_it_is_lost_and_regained_during_the_query():
     database, lease = FakeDatabase(8), SimpleNamespace(since=7, term=7)
     database.on_query = lambda: vars(lease).update(since=9, term=9)
-    assert await create_log(database, lease)._prove_leadership() is None
+    assert await create_log(database, lease)._verify_leadership() is None
 
 
 @pytest.mark.parametrize(("is_applied", "since", "index"), [(True, 7, 5), (False, 7, None), (True, 9, None)])
@@ -83,7 +83,7 @@ async def test_leadership_is_proved_only_if_it_lasts_until_the_last_entry_is_app
         return is_applied
 
     log.wait_until_applied = wait_until_applied
-    assert await log._prove_leadership() == index
+    assert await log._verify_leadership() == index
 
 
 async def test_node_campaigns_only_while_it_is_allowed_to_and_every_condition_holds():

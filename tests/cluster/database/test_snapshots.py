@@ -78,8 +78,8 @@ async def test_copy_whose_last_entry_cannot_be_verified_is_replaced(harness: Dat
     read_view, snapshot_index, term = leader.open_read_view()
     session = await leader._database.open()
     try:
-        state = await leader._states.upload(session, read_view.items(), snapshot_index, term)
-        await leader._states.commit(session, state)
+        state = await leader._snapshots.upload(session, read_view.items(), snapshot_index, term)
+        await leader._snapshots.commit(session, state)
     finally:
         read_view.close()
         session.terminate()

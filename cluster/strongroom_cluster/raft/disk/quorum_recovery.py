@@ -124,8 +124,8 @@ def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
 def begin_quorum_recovery(directory: Path, node_id: str, current_members: Members, last_index: int, now: float) -> None:
     """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
 
-    `known` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call after a crash
-    is safe. Raises QuorumRecoveryRejected.
+    `current_members` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call
+    after a crash is safe. Raises QuorumRecoveryRejected.
     """
     path = find_peers_file(directory)
     if path is None:

@@ -80,17 +80,17 @@ class DiskSpace:
             return DiskStatus.NONE
         return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
 
-    def may_try(self, part: DiskConsumer, now: float) -> bool:
+    def may_try(self, consumer: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
-        return not self._retry_at or self._retry_at.get(part, now) <= now
+        return not self._retry_at or self._retry_at.get(consumer, now) <= now
 
-    def record_write_result(self, part: DiskConsumer, now: float, *, is_full: bool) -> bool:
+    def record_write_result(self, consumer: DiskConsumer, now: float, *, is_full: bool) -> bool:
         """Record the result of a write and return whether the component's status changed."""
-        was_full = part in self._retry_at
+        was_full = consumer in self._retry_at
         if is_full:
-            self._retry_at[part] = now + RETRY_SECONDS
+            self._retry_at[consumer] = now + RETRY_SECONDS
         elif was_full:
-            del self._retry_at[part]
+            del self._retry_at[consumer]
         return is_full is not was_full
 
     def record_free_space(self, free_bytes: int) -> bool:
@@ -133,5 +133,5 @@ def assess_outlook(voters: int, local: DiskStatus, peer_statuses: Iterable[DiskS
     statuses = list(peer_statuses)
     with_space = statuses.count(DiskStatus.PLENTY)
     has_local_space = local is DiskStatus.PLENTY
-    is_outvoted = with_space + has_local_space < majority <= len(statuses) + 1
-    return DiskOutlook(not has_local_space or is_outvoted, with_space >= majority)
+    lacks_quorum_with_space = with_space + has_local_space < majority <= len(statuses) + 1
+    return DiskOutlook(not has_local_space or lacks_quorum_with_space, with_space >= majority)

@@ -91,7 +91,7 @@ class FileVoteStore:
     def _reserve(self) -> None:
         """Reserve space for the next vote if the disk has any. A file left by a crash may be reused."""
         try:
-            if not _is_reserve(self._temporary_path):
+            if not _is_preallocated(self._temporary_path):
                 self._temporary_path.unlink(missing_ok=True)
                 handle = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
                 try:
@@ -103,7 +103,7 @@ class FileVoteStore:
                 raise
 
 
-def _is_reserve(path: Path) -> bool:
+def _is_preallocated(path: Path) -> bool:
     """Return whether `path` is a regular file with mode 0600, the reserved size and no other hard link."""
     try:
         status = path.lstat()

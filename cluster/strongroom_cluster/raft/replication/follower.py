@@ -36,11 +36,11 @@ class FollowerReplication:
         self._deferred_ack = deferred_ack
         self.verified = (0, 0)
 
-    def accept_leader(self, peer: str, term: int, number: int) -> bool:
+    def accept_leader(self, peer: str, term: int, round_number: int) -> bool:
         """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
         raft = self._raft
         if term < raft.term:
-            self._context.network.send(peer, wire.AppendResponse(raft.term, 0, is_success=False, round=number))
+            self._context.network.send(peer, wire.AppendResponse(raft.term, 0, is_success=False, round=round_number))
             return False
         if term > raft.term and not self._elections.enter_term(term):
             self._elections.record_leader_contact()  # the term cannot be persisted, but the leader is alive
@@ -106,16 +106,16 @@ class FollowerReplication:
         """Send the deferred acknowledgment after a journal sync."""
         if self._deferred_ack.due is None:
             return
-        peer, term, verified, number = self._deferred_ack.due
+        peer, term, verified, round_number = self._deferred_ack.due
         durable = self._context.journal.durable_index
         if term != self._raft.term or verified <= durable:
             self._deferred_ack.drop()
         if term == self._raft.term:
-            self._send_ack(peer, min(verified, durable) + 1, number)
+            self._send_ack(peer, min(verified, durable) + 1, round_number)
 
-    def _send_ack(self, peer: str, next_index: int, number: int, *, is_success: bool = True) -> None:
+    def _send_ack(self, peer: str, next_index: int, round_number: int, *, is_success: bool = True) -> None:
         """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""
         disk_status = self._context.space.disk_status
         self._context.network.send(
-            peer, wire.AppendResponse(self._raft.term, next_index, is_success, number, disk_status)
+            peer, wire.AppendResponse(self._raft.term, next_index, is_success, round_number, disk_status)
         )

@@ -147,15 +147,15 @@ class LeaderReplication:
             self._record_status(peer, progress, message.round, message.disk_status)
             self._catchup.on_ack(peer, message)
 
-    def _record_status(self, peer: str, progress: FollowerProgress, number: int, disk_status: int) -> None:
-        self._record_response(peer, progress, number)
+    def _record_status(self, peer: str, progress: FollowerProgress, round_number: int, disk_status: int) -> None:
+        self._record_response(peer, progress, round_number)
         if disk_status != progress.disk_status:
             self._disks.record_peer_status(peer, progress, DiskStatus.from_wire(disk_status))
 
-    def _record_response(self, peer: str, progress: FollowerProgress, number: int) -> None:
+    def _record_response(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         self._raft.record_response(peer)
-        if number > progress.round:
-            progress.round = number
+        if round_number > progress.round:
+            progress.round = round_number
             self.complete_confirmed_reads()
 
     def _advance_match_index(self, peer: str, progress: FollowerProgress, message: wire.AppendResponse) -> None:

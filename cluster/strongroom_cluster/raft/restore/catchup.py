@@ -82,10 +82,10 @@ class SnapshotCatchup:
 
     # Leader side
 
-    def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
+    def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks that the window allows, starting a snapshot if none is in flight."""
         if progress.is_full:
-            self._probe_disk_status(peer, number)
+            self._probe_disk_status(peer, round_number)
             return
         outgoing = progress.snapshot
         if outgoing is None:
@@ -94,15 +94,15 @@ class SnapshotCatchup:
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.count_round()
-        self._send_parts(peer, outgoing, number)
+        self._send_parts(peer, outgoing, round_number)
 
-    def _probe_disk_status(self, peer: str, number: int) -> None:
+    def _probe_disk_status(self, peer: str, round_number: int) -> None:
         """Send an empty chunk as a heartbeat to a follower with a full disk. The response reports its disk status."""
         index = self._machine.applied_index
         term = self._context.journal.term_at(index) or 0
-        self._context.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, number))
+        self._context.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, round_number))
 
-    def _send_parts(self, peer: str, outgoing: OutgoingSnapshot, number: int) -> None:
+    def _send_parts(self, peer: str, outgoing: OutgoingSnapshot, round_number: int) -> None:
         reader = outgoing.reader
         is_first = True
         while outgoing.may_send or is_first:
@@ -110,7 +110,7 @@ class SnapshotCatchup:
             offset = outgoing.sent if outgoing.may_send else outgoing.confirmed
             size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
             data, is_last = reader.read(offset, size) if size else (b"", False)
-            part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, offset, data, is_last, number)
+            part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, offset, data, is_last, round_number)
             self._context.network.send(peer, part)
             if size:
                 outgoing.sent = offset + len(data)

@@ -36,9 +36,9 @@ WINDOW_BYTES: Final = 8 * PART_BYTES
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
-# has not responded for `QUIET_ROUNDS_MAX` rounds.
+# has not responded for `UNANSWERED_ROUNDS_MAX` rounds.
 STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
-QUIET_ROUNDS_MAX: Final = 20
+UNANSWERED_ROUNDS_MAX: Final = 20
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
 REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
@@ -108,10 +108,10 @@ class RestoreCoordinator:
         self._progress_at = 0.0  # when a node last made progress
         self._majority_since: float | None = None
         self._outgoing: dict[str, _OutgoingState] = {}
-        self._holders: dict[str, set[bytes]] = {}
+        self._stages_by_peer: dict[str, set[bytes]] = {}
         self._rejected_until: dict[str, float] = {}
         self._incoming: _IncomingState | None = None
-        self._stage_activity = now()
+        self._stage_activity_at = now()
 
     # Interface for the core
 
@@ -139,7 +139,7 @@ class RestoreCoordinator:
         if not self._stages.has(stage):
             raise ProposalRejected("nothing is staged under this id")
         self._request = _RestoreRequest(stage, self._raft.term, on_settled, on_appended, on_failed)
-        self._progress_at = self._stage_activity = now()
+        self._progress_at = self._stage_activity_at = now()
         self._majority_since = None
         self._rejected_until.clear()
         self._node.wake()
@@ -162,8 +162,8 @@ class RestoreCoordinator:
             self._stop_sending(peer)
         if self._request is not None:
             self._advance_restore(self._request, current_time)
-        if current_time - self._stage_activity > STAGED_TTL_SECONDS:
-            self._stage_activity = current_time
+        if current_time - self._stage_activity_at > STAGED_TTL_SECONDS:
+            self._stage_activity_at = current_time
             self.delete_unreferenced()
 
     def delete_unreferenced(self) -> None:
@@ -180,7 +180,7 @@ class RestoreCoordinator:
         members = self._configuration.members
         voters = set(members.voters)
         staged_voters = {
-            peer for peer in voters if peer == self._context.name or request.stage in self._holders.get(peer, ())
+            peer for peer in voters if peer == self._context.name or request.stage in self._stages_by_peer.get(peer, ())
         }
         quorum = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != request.term:
@@ -188,7 +188,7 @@ class RestoreCoordinator:
         elif len(staged_voters) >= quorum and self._node.may_propose:
             self._majority_since = current_time if self._majority_since is None else self._majority_since
             has_stragglers = any(
-                peer in members and outgoing.stage == request.stage and outgoing.quiet_rounds <= QUIET_ROUNDS_MAX
+                peer in members and outgoing.stage == request.stage and outgoing.quiet_rounds <= UNANSWERED_ROUNDS_MAX
                 for peer, outgoing in self._outgoing.items()
             )
             if has_stragglers and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
@@ -213,13 +213,13 @@ class RestoreCoordinator:
         """Reset the peers' staging progress for a new term."""
         for peer in list(self._outgoing):
             self._stop_sending(peer)
-        self._holders.clear()
+        self._stages_by_peer.clear()
         self._rejected_until.clear()
 
     def on_disconnected(self, peer: str) -> None:
         """Reset the staging progress of a disconnected peer, which may return without its staged state."""
         self._stop_sending(peer)
-        self._holders.pop(peer, None)
+        self._stages_by_peer.pop(peer, None)
         self._rejected_until.pop(peer, None)
         if self._incoming is not None and self._incoming.peer == peer:
             self._drop_incoming()  # the sender also starts over
@@ -241,12 +241,12 @@ class RestoreCoordinator:
 
     def may_send(self, peer: str, index: int) -> bool:
         """Return whether a peer can accept the entry at `index`."""
-        peer_stages = self._holders.get(peer, ())
+        peer_stages = self._stages_by_peer.get(peer, ())
         return all(
             restore_index != index or stage in peer_stages for restore_index, stage in self._context.journal.restores
         )
 
-    def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
+    def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
         stage = self._find_missing_stage(peer, progress)
         outgoing = self._outgoing.get(peer)
@@ -260,7 +260,7 @@ class RestoreCoordinator:
         else:
             outgoing.quiet_rounds += 1
             outgoing.outgoing.count_round()
-        self._send_parts(peer, outgoing, number)
+        self._send_parts(peer, outgoing, round_number)
 
     def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._context.journal.base_index:
@@ -270,14 +270,14 @@ class RestoreCoordinator:
         needed_stages = [stage for _, stage in self._context.journal.restores]
         if self._request is not None:
             needed_stages.append(self._request.stage)
-        peer_stages = self._holders.get(peer, ())
+        peer_stages = self._stages_by_peer.get(peer, ())
         return next((stage for stage in needed_stages if stage not in peer_stages and self._stages.has(stage)), None)
 
-    def _send_parts(self, peer: str, transfer: _OutgoingState, number: int) -> None:
+    def _send_parts(self, peer: str, transfer: _OutgoingState, round_number: int) -> None:
         outgoing = transfer.outgoing
         while not outgoing.is_all_sent and outgoing.sent - outgoing.confirmed < WINDOW_BYTES:
             data, is_last = outgoing.reader.read(outgoing.sent, PART_BYTES)
-            part = wire.StagePart(self._raft.term, transfer.stage, outgoing.sent, data, is_last, number)
+            part = wire.StagePart(self._raft.term, transfer.stage, outgoing.sent, data, is_last, round_number)
             self._context.network.send(peer, part)
             outgoing.sent += len(data)
             outgoing.is_all_sent = is_last
@@ -294,13 +294,13 @@ class RestoreCoordinator:
         if message.is_complete:
             self._progress_at = now()
             self._rejected_until.pop(peer, None)
-            self._holders.setdefault(peer, set()).add(message.stage)
+            self._stages_by_peer.setdefault(peer, set()).add(message.stage)
             self._stop_sending(peer)
             self._node.wake()
             return
-        if message.stage in self._holders.get(peer, ()):
+        if message.stage in self._stages_by_peer.get(peer, ()):
             # The peer has lost the staged state, so the restore entry is not in its log either.
-            self._holders[peer].discard(message.stage)
+            self._stages_by_peer[peer].discard(message.stage)
             progress.restart(progress.acked + 1)
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage == message.stage:
@@ -338,7 +338,7 @@ class RestoreCoordinator:
             self.delete_unreferenced()
 
     def _on_part(self, peer: str, part: wire.StagePart) -> None:
-        self._stage_activity = now()
+        self._stage_activity_at = now()
         if self._stages.has(part.stage):
             self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
             return

@@ -171,13 +171,13 @@ class FileSnapshotWriter:
         self.failure: BaseException | None = None
         executor.submit(self._open_draft)
 
-    def write(self, data: bytes, stored: Callable[[], None]) -> None:
-        """Queue the next chunk and call `stored` once it is processed."""
+    def write(self, data: bytes, on_stored: Callable[[], None]) -> None:
+        """Queue the next chunk and call `on_stored` once it is processed."""
         self.offset += len(data)
 
         def report_stored(_future: asyncio.Future[None]) -> None:
             self.stored += len(data)
-            stored()
+            on_stored()
 
         asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(report_stored)
 

@@ -129,9 +129,11 @@ class JoinAdmission:
         )
         if candidate.node_id in members:
             # The node may return with an empty disk, so its earlier acknowledgments must not count.
-            await self._membership.change(lambda now: _remove_predecessor(now, candidate, self._log.list_peers()))
+            await self._membership.change(
+                lambda current: _remove_predecessor(current, candidate, self._log.list_peers())
+            )
             _log.info("member with the same node ID removed before it rejoins", node_id=candidate.node_id)
-        await self._membership.change(lambda now: _add_candidate(now, candidate))
+        await self._membership.change(lambda current: _add_candidate(current, candidate))
 
     def _get_challenger(self) -> JoinChallenger:
         """Return the challenger for the current root key."""

@@ -145,12 +145,12 @@ def _describe_connection_error(error: Exception) -> str:
 
 
 async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
-    parts = bytearray()
-    async for part in reply.content.iter_chunked(1 << 16):
-        parts += part
-        if len(parts) > RESPONSE_BYTES_MAX:
+    body = bytearray()
+    async for chunk in reply.content.iter_chunked(1 << 16):
+        body += chunk
+        if len(body) > RESPONSE_BYTES_MAX:
             raise JoinUnavailable("the response is too large")
-    return bytes(parts)
+    return bytes(body)
 
 
 def _parse_response(status: int, content: bytes) -> dict[str, Any]:
@@ -161,8 +161,8 @@ def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     data = body.get("data") if isinstance(body, dict) else None
     if status != 200 or not isinstance(data, dict):
         errors = body.get("errors") if isinstance(body, dict) else None
-        words = "; ".join(str(error) for error in errors[:4]) if isinstance(errors, list) else ""
-        raise JoinUnavailable(f"status {status} {words}".strip()[:400])
+        error_text = "; ".join(str(error) for error in errors[:4]) if isinstance(errors, list) else ""
+        raise JoinUnavailable(f"status {status} {error_text}".strip()[:400])
     return data
 
 

@@ -27,7 +27,7 @@ class PendingMember:
         self._join_client = join_client
         self._invitation = invitation
         self._store = store
-        self._arrival: asyncio.Timeout | None = None
+        self._data_timeout: asyncio.Timeout | None = None
 
     @property
     def seal_kind(self) -> str:
@@ -54,19 +54,19 @@ class PendingMember:
         store = self._store
         await store.enter(grant.credentials)
         try:
-            async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._arrival:
+            async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._data_timeout:
                 while not await self._is_up_to_date():
                     await store.log.wait_until_applied(store.log.applied_index + 1, _RETRY_SECONDS)
         except TimeoutError as error:
             await store.leave()
             raise Unavailable("let in, but the cluster's data did not arrive in time") from error
         finally:
-            self._arrival = None
+            self._data_timeout = None
 
     def abort_join(self) -> None:
         """Stop waiting for the data, because the node is shutting down."""
-        if self._arrival is not None:
-            self._arrival.reschedule(0)
+        if self._data_timeout is not None:
+            self._data_timeout.reschedule(0)
 
     async def _is_up_to_date(self) -> bool:
         """Return whether this node has applied every write that was acknowledged when it was admitted.

@@ -252,7 +252,7 @@ class AutoSnapshots:
         schedule, before = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
-        started, clock = self._now(), time.monotonic()
+        started, timer_start = self._now(), time.monotonic()
         try:
             path, size = await self._save(name, schedule, started)
         except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
@@ -267,7 +267,7 @@ class AutoSnapshots:
         finally:
             self._attempts.pop(name, None)
         _log.info("automatic snapshot saved", schedule=name, path=str(path), bytes=size)
-        self._observer().record_snapshot_saved(name, time.monotonic() - clock, size)
+        self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, size)
         await self._rotate(name, schedule)
         await self._record_outcome(
             name,
@@ -330,10 +330,10 @@ class AutoSnapshots:
     async def _save(self, name: str, schedule: SnapshotSchedule, started: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
         with await self._worker.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
-            for left in await self._worker.run(
+            for leftover in await self._worker.run(
                 directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
             ):
-                await self._worker.run(directory.delete, left.name)  # left by an interrupted save
+                await self._worker.run(directory.delete, leftover.name)  # left by an interrupted save
             before = sum(
                 stored.size
                 for stored in await self._worker.run(
@@ -344,15 +344,15 @@ class AutoSnapshots:
             try:
                 first = await anext(chunks)
                 timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
-                final = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
-                self._attempts[name] = SnapshotAttempt(started, f"file://{directory.path / final}")
-                temporary_name = final + INCOMPLETE
+                final_name = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
+                self._attempts[name] = SnapshotAttempt(started, f"file://{directory.path / final_name}")
+                temporary_name = final_name + INCOMPLETE
                 try:
                     await self._worker.run(directory.create, temporary_name)
                     await self._write(first, directory, schedule, before)
                     async for chunk in chunks:
                         await self._write(chunk, directory, schedule, before + chunks.size)
-                    await self._worker.run(directory.finish, temporary_name, final)
+                    await self._worker.run(directory.finish, temporary_name, final_name)
                 except FileExistsError:
                     raise  # not our file, so do not delete it
                 except BaseException:
@@ -360,7 +360,7 @@ class AutoSnapshots:
                     raise
             finally:
                 chunks.close()
-            return directory.path / final, chunks.size
+            return directory.path / final_name, chunks.size
 
     async def _write(self, data: bytes, directory: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
         if total > schedule.local_max_space:
@@ -371,7 +371,7 @@ class AutoSnapshots:
 
     async def _rotate(self, name: str, schedule: SnapshotSchedule) -> None:
         """Delete the oldest snapshots in excess of `retain`."""
-        clock = time.monotonic()
+        timer_start = time.monotonic()
         try:
             with await self._worker.run(
                 SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
@@ -388,7 +388,7 @@ class AutoSnapshots:
             return
         self.usage[name] = (len(retained), sum(retained_file.size for retained_file in retained))
         if len(retained) < len(stored):
-            self._observer().record_snapshots_rotated(name, time.monotonic() - clock)
+            self._observer().record_snapshots_rotated(name, time.monotonic() - timer_start)
 
 
 def _build_name_pattern(name: str, schedule: SnapshotSchedule, suffix: str) -> re.Pattern[str]:

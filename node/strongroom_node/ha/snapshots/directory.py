@@ -46,7 +46,7 @@ class SnapshotFile:
 
 
 class AllowedDirectories:
-    """The allowed directories: `snapshots/` under the node's `storage` directory, and those in `configured`."""
+    """The allowed directories: `snapshots/` under the node's `storage` directory, and `configured_roots`."""
 
     def __init__(self, storage: Path, configured_roots: tuple[str, ...] = ()) -> None:
         self._storage = storage.absolute()

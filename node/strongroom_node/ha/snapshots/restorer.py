@@ -279,10 +279,10 @@ class SnapshotRestorer:
 
     async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> UnpackedArchive:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
-        special_records: dict[bytes, bytes | None] = {}
+        seal_records: dict[bytes, bytes | None] = {}
 
         def validate(get: Get) -> None:
-            special_records.update((key, get(key)) for key in self._seal_info.seal_record_keys)
+            seal_records.update((key, get(key)) for key in self._seal_info.seal_record_keys)
 
         restore_context = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._worker.run(
@@ -290,7 +290,7 @@ class SnapshotRestorer:
                 file, draft, restore_context, validate, is_forced=is_forced, is_stopping=lambda: self._is_stopping
             )
         )
-        await self._seal_info.require_restorable(special_records.get)
+        await self._seal_info.require_restorable(seal_records.get)
         if self._is_stopping:
             raise StagingRejected("the node stops")
         return unpacked

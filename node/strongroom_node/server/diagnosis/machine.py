@@ -26,7 +26,7 @@ _LOST_AND_FOUND: Final = "lost+found"
 """A root-owned directory at the top of a dedicated file system; the ownership check skips it."""
 
 _OWNERSHIP_REPAIR: Final = (
-    "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {folder}"
+    "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {directory}"
 )
 
 _MOUNTS: Final = Path("/proc/self/mountinfo")
@@ -103,7 +103,7 @@ def check_directory(directory: Path) -> Finding | None:
     if not os.access(ancestor, os.W_OK | os.X_OK):
         text = f"{ancestor} cannot be written by this user"
         repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {directory}"
-        return failure("storage", text, _OWNERSHIP_REPAIR.format(folder=directory) if directory.exists() else repair)
+        return failure("storage", text, _OWNERSHIP_REPAIR.format(directory=directory) if directory.exists() else repair)
     return None
 
 
@@ -115,7 +115,7 @@ def check_ownership(
         for path in (Path(parent, name) for name in (*directories, *files) if name != _LOST_AND_FOUND):
             if not may_read(path) and path.exists():  # a running server removes files
                 return failure(
-                    "storage", f"{path} cannot be read by this user", _OWNERSHIP_REPAIR.format(folder=directory)
+                    "storage", f"{path} cannot be read by this user", _OWNERSHIP_REPAIR.format(directory=directory)
                 )
     return None
 
