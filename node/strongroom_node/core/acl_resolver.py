@@ -85,6 +85,6 @@ class ACLResolver:
 
     async def load_spelling(self, acl: ACL, spelling: Spelling) -> ACL:
         """Return `acl.with_spelling(spelling)`, yielding to other requests while a slow compilation runs."""
-        for part, qualified in acl.list_slow_spellings(spelling):
-            part.add_spelling(qualified, await self._policies.offload(part.compile_spelling, qualified))
+        for layer_acl, qualified in acl.list_slow_spellings(spelling):
+            layer_acl.add_spelling(qualified, await self._policies.offload(layer_acl.compile_spelling, qualified))
         return acl.with_spelling(spelling)

@@ -73,18 +73,18 @@ class RequestDispatcher:
 
     async def _handle_locally(self, request: Request) -> Response | None:
         """Handle a request on this node, without the gateway."""
-        changes = RequestWrites(self._log.era)
-        before = CURRENT_WRITES.set(changes)
+        writes = RequestWrites(self._log.era)
+        reset_token = CURRENT_WRITES.set(writes)
         try:
             response = await self._run(request)
         except (RequestError, StorageError):
-            await changes.wait_for_seen_writes()
+            await writes.wait_for_seen_writes()
             raise
         finally:
-            CURRENT_WRITES.reset(before)
-            request.has_effect = request.has_effect or not changes.has_no_effect
-        if changes.basis is not None:
-            await changes.wait_for_seen_writes()
+            CURRENT_WRITES.reset(reset_token)
+            request.has_effect = request.has_effect or not writes.has_no_effect
+        if writes.basis is not None:
+            await writes.wait_for_seen_writes()
         return response
 
     async def _track_request(self, request: Request, runner: RequestRunner) -> Response | None:

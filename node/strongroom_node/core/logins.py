@@ -44,7 +44,7 @@ class LoginProcessor:
         login, mount = response.login, route.mount
         if not isinstance(login, Login):
             return
-        changes = self._get_record_indexes(mount, login.records)
+        record_indexes = self._get_record_indexes(mount, login.records)
         entity_id = await self._resolve_entity(login, route)
         login = _bind_login(login, mount, request.remote_address)
         enforcements = self._find_enforcements(mount, entity_id)
@@ -58,7 +58,7 @@ class LoginProcessor:
                 path=request.path,
                 accessor=mount.accessor,
                 address=request.remote_address,
-                changes=changes,
+                changes=record_indexes,
             )
             requirement = {
                 "mfa_request_id": request_id,
@@ -74,7 +74,7 @@ class LoginProcessor:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
             if not self._components.identity.is_active(entity_id):  # it may have been disabled during a push
                 raise PermissionDenied
-            require_unchanged(changes, self._get_record_indexes(mount, changes))
+            require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
         await self._issue_token(login, entity_id, mount, request.path, response)
 
     async def resume_after_mfa(self, login_id: str, factors: Factors) -> Response:

@@ -281,14 +281,14 @@ class Pipeline:
             raise build_no_route_error(request.path)
         if request.operation in _READ_OPERATIONS or not _has_side_effects(request, route):
             return route
-        now = self._components.router.find(request.path)
-        if now is route:
+        current_route = self._components.router.find(request.path)
+        if current_route is route:
             return route
-        if now is None or now.mount.tainted or now.mount.accessor != route.mount.accessor:
+        if current_route is None or current_route.mount.tainted or current_route.mount.accessor != route.mount.accessor:
             raise build_no_route_error(request.path)
-        if now.table is not route.table:
-            raise BadRequest(f"the mount {now.mount.path} was modified concurrently; check it and retry")
-        return now
+        if current_route.table is not route.table:
+            raise BadRequest(f"the mount {current_route.mount.path} was modified concurrently; check it and retry")
+        return current_route
 
     def _run_handler(self, handler: Handler, route: Route, request: Request) -> Awaitable[Response | None]:
         declaration = request.declaration
@@ -326,8 +326,8 @@ class Pipeline:
             await self._logins.complete_login(request, route, response)
         if response.secret is not None and not response.secret.lease_id:
             raise Internal("an engine returned a secret without a lease")
-        is_bare = response.raw is not None or response.stream is not None
-        if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not is_bare:
+        has_no_envelope = response.raw is not None or response.stream is not None
+        if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not has_no_envelope:
             if request.auth is None and response.auth is None:
                 raise PermissionDenied  # otherwise anyone could fill the store with tokens of any TTL
             info = await components.wrapping.wrap(request, response)
@@ -363,10 +363,10 @@ async def read_body(request: Request) -> None:
     if deferred_body is not None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
-        is_known = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
+        is_authenticated = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
         types = _NO_TYPES if declaration is None else declaration.bodies
-        is_raw = bool(types) and deferred_body.is_one_of(types, is_known=is_known)
-        request.data = {} if is_raw else await deferred_body.read(is_known=is_known)
+        is_raw = bool(types) and deferred_body.is_one_of(types, is_known=is_authenticated)
+        request.data = {} if is_raw else await deferred_body.read(is_known=is_authenticated)
         request.unread = None
 
 

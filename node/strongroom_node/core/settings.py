@@ -15,17 +15,17 @@ class ClusterSettings:
         self._barrier = barrier
         self._view = barrier.view("core/config/")
         self._generation = -1
-        self._cached_generation: dict[str, dict[str, Any]] = {}
+        self._cache: dict[str, dict[str, Any]] = {}
 
     def read(self, name: str) -> dict[str, Any]:
         """Return the named map, which is empty if it was never written. The caller must not modify it."""
         generation = self._barrier.generation("config")
         if generation != self._generation:
-            self._cached_generation, self._generation = {}, generation
-        cached = self._cached_generation.get(name)
+            self._cache, self._generation = {}, generation
+        cached = self._cache.get(name)
         if cached is None:
             value = self._view.get(name)
-            cached = self._cached_generation[name] = {} if value is None else dict(unpack(value))
+            cached = self._cache[name] = {} if value is None else dict(unpack(value))
         return cached
 
     def cluster_id(self) -> str:

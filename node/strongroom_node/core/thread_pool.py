@@ -35,7 +35,7 @@ LOGIN_THREADS: Final = len(os.sched_getaffinity(0))
 BUSY_REQUESTS_PER_SECOND: Final = 50
 """Above this rate of other requests, one CPU is reserved for them. Niceness alone delays each by milliseconds."""
 
-_POLL_INTERVAL_SECONDS: Final = 0.25
+_SAMPLE_INTERVAL_SECONDS: Final = 0.25
 
 NICENESS: Final = 10
 """A pool thread that wakes up must not preempt the event loop's thread."""
@@ -60,7 +60,7 @@ class ThreadPool:
     ) -> None:
         """Create the pool. Threads start on demand."""
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
-        self._threads = self._free = threads
+        self._threads = self._free_threads = threads
         self._slot_condition = threading.Condition()
         self._count_requests = count_other_requests
         self._last_sample = time.monotonic(), count_other_requests()
@@ -142,19 +142,19 @@ class ThreadPool:
     def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:
         """Run work on the current pool thread as soon as a CPU slot is free."""
         with self._slot_condition:
-            self._slot_condition.wait_for(lambda: self._free > self._count_reserved_threads())
-            self._free -= 1
+            self._slot_condition.wait_for(lambda: self._free_threads > self._count_reserved_threads())
+            self._free_threads -= 1
         try:
             return work(*args)
         finally:
             with self._slot_condition:
-                self._free += 1
+                self._free_threads += 1
                 self._slot_condition.notify()
 
     def _count_reserved_threads(self) -> int:
         """Return how many threads stay idle, based on the recent request rate. Needs `_slot_condition`."""
         (sampled_at, previous_count), now, request_count = self._last_sample, time.monotonic(), self._count_requests()
-        if now - sampled_at >= _POLL_INTERVAL_SECONDS:
+        if now - sampled_at >= _SAMPLE_INTERVAL_SECONDS:
             self._reserved_threads = int(
                 self._threads > 1 and request_count - previous_count > BUSY_REQUESTS_PER_SECOND * (now - sampled_at)
             )

@@ -45,7 +45,7 @@ NO_ADDRESS: Final = (
 
 SIGNING_KEY_PATH: Final = "wrapping-key"
 _COORDINATE_BYTES: Final = 66
-_JWT_HEAD: Final = base64.urlsafe_b64encode(b'{"alg":"ES512","typ":"JWT"}').rstrip(b"=").decode()
+_JWT_HEADER: Final = base64.urlsafe_b64encode(b'{"alg":"ES512","typ":"JWT"}').rstrip(b"=").decode()
 _JWT_CHARACTERS_MAX: Final = 4096
 _NOT_BEFORE_SECONDS: Final = 5
 
@@ -65,13 +65,13 @@ class _StoredResponse(msgspec.Struct, frozen=True):
     response: str
 
 
-_RECORD = msgspec.json.Decoder(WrapRecord)
+_RECORD_DECODER = msgspec.json.Decoder(WrapRecord)
 _STORED_RESPONSE_DECODER = msgspec.json.Decoder(_StoredResponse)
 
 
 def decode_record(packed: bytes) -> WrapRecord:
     """Decode a stored `WrapRecord`."""
-    return _RECORD.decode(packed)
+    return _RECORD_DECODER.decode(packed)
 
 
 class ResponseWrapper:
@@ -87,24 +87,24 @@ class ResponseWrapper:
         now: Callable[[], float],
         api_address: Callable[[], str],
         key_view: StorageView,
-        find_holder: Callable[[str], "ResponseWrapper | None"],
+        find_home_wrapper: Callable[[str], "ResponseWrapper | None"],
     ) -> None:
         """Create one namespace's wrapper.
 
-        `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it. `find_holder`
-        returns the wrapper of a token's namespace, or None if that is this one: the token is its holder's credential,
-        so it can be unwrapped from any namespace.
+        `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it.
+        `find_home_wrapper` returns the wrapper of a token's namespace, or None if that is this one: the token is its
+        holder's credential, so it can be unwrapped from any namespace.
         """
-        self._find_holder = find_holder
+        self._find_home_wrapper = find_home_wrapper
         self._tokens = tokens
         self._now = now
         self._api_address = api_address
         self._cubbyholes = scope.view("cubbyhole/")
-        self._core = key_view
+        self._key_view = key_view
 
     def build_rotation_records(self) -> dict[str, None]:
         """Return the records to delete with an old root key. The next JWT then generates a new signing key."""
-        return {self._core.prefix + SIGNING_KEY_PATH: None}
+        return {self._key_view.prefix + SIGNING_KEY_PATH: None}
 
     # --- before a request is authenticated
 
@@ -123,7 +123,7 @@ class ResponseWrapper:
             request.data["token"] = inner_token
         else:
             inner_token = request.token = self.extract_token(request.token)
-        if (self._find_holder(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
+        if (self._find_home_wrapper(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
             raise BadRequest(INVALID_TOKEN)
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
@@ -184,8 +184,8 @@ class ResponseWrapper:
             if stored is None:
                 raise BadRequest(NOTHING_FOUND)
             return _STORED_RESPONSE_DECODER.decode(stored).response.encode()
-        if (holder := self._find_holder(token)) is not None:
-            return await holder.unwrap(request, token)
+        if (home_wrapper := self._find_home_wrapper(token)) is not None:
+            return await home_wrapper.unwrap(request, token)
         with self._tokens.view.transaction() as tx:
             _, body = self._consume_token(tx, token)
         await tx.commit()
@@ -193,14 +193,14 @@ class ResponseWrapper:
 
     async def rewrap(self, token: str) -> Response:
         """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
-        if (holder := self._find_holder(token)) is not None:
-            return await holder.rewrap(token)
+        if (home_wrapper := self._find_home_wrapper(token)) is not None:
+            return await home_wrapper.rewrap(token)
         with self._tokens.view.transaction() as tx:
             record, body = self._consume_token(tx, token)
             renewed = msgspec.structs.replace(record, creation_time=self._now())
-            new, entry = self._store_response(tx, renewed, body)
+            new_token, entry = self._store_response(tx, renewed, body)
         await tx.commit()
-        return Response(wrap_info=_build_wrap_info(new, entry, renewed))
+        return Response(wrap_info=_build_wrap_info(new_token, entry, renewed))
 
     def lookup(self, token: str) -> WrapRecord:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest.
@@ -208,9 +208,10 @@ class ResponseWrapper:
         Clients check the path to detect a substituted token. Any tenant can mount an engine at the same path, so the
         path of a token from a descendant or a sibling starts with its namespace.
         """
-        if (holder := self._find_holder(token)) is not None:
-            holder_info, prefix = holder.lookup(token), self._tokens.namespace.build_prefix(holder._tokens.namespace)  # noqa: SLF001
-            return msgspec.structs.replace(holder_info, creation_path=prefix + holder_info.creation_path)
+        if (home_wrapper := self._find_home_wrapper(token)) is not None:
+            home_record = home_wrapper.lookup(token)
+            prefix = self._tokens.namespace.build_prefix(home_wrapper._tokens.namespace)  # noqa: SLF001
+            return msgspec.structs.replace(home_record, creation_path=prefix + home_record.creation_path)
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)
@@ -249,11 +250,11 @@ class ResponseWrapper:
 
     async def _ensure_signing_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the cluster's JWT signing key, generating it on first use."""
-        stored_key = self._core.get_checked(SIGNING_KEY_PATH, decode_key)
+        stored_key = self._key_view.get_checked(SIGNING_KEY_PATH, decode_key)
         if stored_key is not None:
             return stored_key
         new_key = ec.generate_private_key(ec.SECP521R1())
-        with self._core.transaction() as tx:
+        with self._key_view.transaction() as tx:
             packed = tx.get(SIGNING_KEY_PATH)
             if packed is None:
                 packed = encode_key(new_key)
@@ -272,7 +273,7 @@ class ResponseWrapper:
             "nbf": issued - _NOT_BEFORE_SECONDS,
             "type": "wrapping",
         }
-        message = f"{_JWT_HEAD}.{_encode_base64url(msgspec.json.encode(claims))}"
+        message = f"{_JWT_HEADER}.{_encode_base64url(msgspec.json.encode(claims))}"
         r, s = decode_dss_signature(key.sign(message.encode(), ec.ECDSA(hashes.SHA512())))
         size = _COORDINATE_BYTES
         return f"{message}.{_encode_base64url(r.to_bytes(size, 'big') + s.to_bytes(size, 'big'))}"
@@ -281,15 +282,15 @@ class ResponseWrapper:
         """Return the token inside a JWT that this cluster signed, and any other input unchanged."""
         if token.count(".") != 2 or len(token) > _JWT_CHARACTERS_MAX:
             return token
-        key = self._core.get_checked(SIGNING_KEY_PATH, decode_key)
+        key = self._key_view.get_checked(SIGNING_KEY_PATH, decode_key)
         if key is None:
             return token
         message, _, signature = token.rpartition(".")
-        head, _, body = message.partition(".")
+        header, _, body = message.partition(".")
         try:
             raw = _decode_base64url(signature)
             # The claims are decoded only after the signature is verified.
-            if len(raw) != 2 * _COORDINATE_BYTES or head != _JWT_HEAD:
+            if len(raw) != 2 * _COORDINATE_BYTES or header != _JWT_HEADER:
                 return token
             r, s = int.from_bytes(raw[:_COORDINATE_BYTES], "big"), int.from_bytes(raw[_COORDINATE_BYTES:], "big")
             key.public_key().verify(encode_dss_signature(r, s), message.encode(), ec.ECDSA(hashes.SHA512()))

@@ -45,7 +45,7 @@ class Owner(NamedTuple):
 def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
     """Return the entity ID, creation path, role and label of a token.
 
-    Callers of the token store choose their metadata freely, so a role in there is not believed.
+    Callers of the token store choose their metadata freely, so a role in there is not trusted.
     """
     if entry.type == "shadow":
         return GUEST_ORIGIN

@@ -43,20 +43,20 @@ class RevocationQueues:
     No state is lost with this object: each lease stays in the due index until it is deleted.
     """
 
-    def __init__(self, index: LeaseIndex, removal: LeaseRevoker, now: Callable[[], float]) -> None:
+    def __init__(self, index: LeaseIndex, revoker: LeaseRevoker, now: Callable[[], float]) -> None:
         self._index = index
-        self._removal = removal
+        self._revoker = revoker
         self._now = now
         self._queues: dict[str, SystemQueue] = {}
         self.running = BackgroundTasks()
         self._queued_ids: set[str] = set()
         self._waited_intent_ids: set[str] = set()  # IDs of intents that can be revoked without waiting again
         self._wait_seconds = CAPACITY_WAIT_SECONDS
-        self._has_removed = asyncio.Event()
+        self._batch_finished = asyncio.Event()
 
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease is queued here or is being revoked."""
-        return lease_id in self._queued_ids or self._removal.get_running_revocation(lease_id) is not None
+        return lease_id in self._queued_ids or self._revoker.get_running_revocation(lease_id) is not None
 
     def try_enqueue(self, lease: Lease) -> bool:
         """Queue a due lease. Return False if it has to be held in the store instead."""
@@ -76,8 +76,8 @@ class RevocationQueues:
         try:
             async with asyncio.timeout(RESPONSIVE_BATCH_SECONDS):
                 while not queue.has_capacity and not queue.is_unreachable:
-                    self._has_removed.clear()
-                    await self._has_removed.wait()
+                    self._batch_finished.clear()
+                    await self._batch_finished.wait()
         except TimeoutError:
             self._wait_seconds = 0.0
         self._wait_seconds -= time.monotonic() - started_at
@@ -100,7 +100,7 @@ class RevocationQueues:
         """Hold leases in the store until their system has capacity for them."""
         all_leases = list(leases)
         for start in range(0, len(all_leases), HOLD_BATCH_SIZE):
-            await self._removal.mark_held(all_leases[start : start + HOLD_BATCH_SIZE])
+            await self._revoker.mark_held(all_leases[start : start + HOLD_BATCH_SIZE])
 
     def start_workers(self, *, include_held: bool = True) -> None:
         """Start a task for every system that has queued or, `include_held`, held leases, and no running task."""
@@ -138,19 +138,19 @@ class RevocationQueues:
                 try:
                     await self._index.pacer.wait_for_slot()
                     await self._warn_if_late(key, queue, batch)
-                    results = await self._removal.revoke_batch(batch, unchanged_only=True, has_waited=True)
+                    results = await self._revoker.revoke_batch(batch, unchanged_only=True, has_waited=True)
                 finally:
                     self._queued_ids.difference_update(lease.id for lease in batch)
                 if not results:
                     break  # all have just changed; the next scan finds those still due
                 await self._record_results(queue, batch, results)
-                self._has_removed.set()
+                self._batch_finished.set()
         except StorageError as error:
             _log.warning("expiration paused", error=type(error).__name__)
         finally:
             self._queued_ids.difference_update(queue.queued)
             queue.queued.clear()
-            self._has_removed.set()
+            self._batch_finished.set()
             if is_empty:
                 del self._queues[key]
 
@@ -168,7 +168,7 @@ class RevocationQueues:
         Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
         """
         try:
-            self._waited_intent_ids.update(lease.id for lease in await self._removal.claim_intents(intents))
+            self._waited_intent_ids.update(lease.id for lease in await self._revoker.claim_intents(intents))
             self._index.notify_due()
         except StorageError as error:
             _log.warning("expiration paused", error=type(error).__name__)
@@ -220,7 +220,7 @@ class RevocationQueues:
                 mount=batch[0].mount,
                 error=type(error).__name__,
             )
-            await self._removal.record_failures(
+            await self._revoker.record_failures(
                 {lease_id: f"failed to revoke entry: {error}" for lease_id, error in errors.items()}
             )
 

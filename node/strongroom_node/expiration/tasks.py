@@ -34,7 +34,7 @@ BUSY_RETRY_SECONDS: Final = 10.0
 UNREACHABLE_RETRY_SECONDS: Final = 60.0
 """How long a task is postponed if its system is busy, or unreachable."""
 
-TAKEOVER_DELAY_SECONDS: Final = 10.0
+FAILOVER_DELAY_SECONDS: Final = 10.0
 """How long a newly active node delays tasks.
 
 The previous active node may still be finishing a change that it started. See `sdk/tasks.py`.
@@ -104,20 +104,20 @@ class TaskRunner:
         self._run = run
         self._is_on_hold = is_on_hold
         self._now = now
-        self._busy: Counter[str] = Counter()
+        self._running_by_system: Counter[str] = Counter()
         self._monotonic = monotonic
         self._clock_steps = ClockStepDetector(now, monotonic)
         self._active_since = -math.inf
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the takeover delay, because this node has become active at the monotonic time `since`, or now."""
+        """Start the failover delay, because this node has become active at the monotonic time `since`, or now."""
         if since != self._active_since:
             self._active_since = self._monotonic() if since is None else since
             self._clock_steps.reset()
 
     def _find_delay_end(self) -> float:
-        """Return when the takeover delay ends by the current wall clock, or 0 if it has ended."""
-        seconds = self._active_since + TAKEOVER_DELAY_SECONDS - self._monotonic()
+        """Return when the failover delay ends by the current wall clock, or 0 if it has ended."""
+        seconds = self._active_since + FAILOVER_DELAY_SECONDS - self._monotonic()
         return self._now() + seconds if seconds > 0 else 0.0
 
     def find_next_due(self, tx: Transaction) -> float:
@@ -180,10 +180,10 @@ class TaskRunner:
             rescheduled[entry] = None
             return
         system = f"{key.split('/', 1)[0]}/{task.system}"
-        if self._busy[system] >= CONCURRENT_TASKS_MAX:
+        if self._running_by_system[system] >= CONCURRENT_TASKS_MAX:
             rescheduled[entry] = replace(task, at=self._now() + BUSY_RETRY_SECONDS)
             return
-        self._busy[system] += 1
+        self._running_by_system[system] += 1
         self.running.spawn(key, self._run_task(key, task, system))
 
     async def _reschedule_tasks(self, rescheduled: dict[str, Task | None]) -> None:
@@ -220,9 +220,9 @@ class TaskRunner:
         except StorageError as error:
             _log.warning("task paused", task=key, error=type(error).__name__)
         finally:
-            self._busy[system] -= 1
-            if not self._busy[system]:
-                del self._busy[system]
+            self._running_by_system[system] -= 1
+            if not self._running_by_system[system]:
+                del self._running_by_system[system]
 
     async def _store_outcome(self, key: str, task: Task, after: Task | None) -> None:
         """Store a task's outcome, unless its engine has rescheduled it in the meantime."""

@@ -60,7 +60,7 @@ class ExpirationWorker:
         self._tidy = LeaseTidy(leases, tokens, index)
         self._wake = asyncio.Event()
         self._sleeps_until = float("-inf")
-        self._earliest = float("inf")
+        self._earliest_due = float("inf")
         self._tidying: dict[str, None] = {}
         self.wake = request_round or self._wake.set
         """Starts a round."""
@@ -75,8 +75,8 @@ class ExpirationWorker:
                 started_at = time.monotonic()
                 self._wake.clear()
                 self._sleeps_until = float("-inf")
-                if self._earliest <= self._now():
-                    self._earliest = float("inf")
+                if self._earliest_due <= self._now():
+                    self._earliest_due = float("inf")
                 try:
                     if not has_retried:
                         # The first release abandoned such leases permanently, often because of an outage.
@@ -124,7 +124,7 @@ class ExpirationWorker:
         )
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the takeover delay for tasks, because this node became active at the monotonic time `since`, or now."""
+        """Start the failover delay for tasks, because this node became active at the monotonic time `since`, or now."""
         self._tasks.on_became_active(since)
 
     async def stop(self) -> None:
@@ -142,12 +142,12 @@ class ExpirationWorker:
 
     async def scan_due(self, *, with_tasks: bool = True) -> float | None:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
-        first, next_at = "", None
+        previous_key, next_at = "", None
         while True:
-            expired, next_at = await self._process_due_entries()
-            if not expired or expired == first:
+            first_due_key, next_at = await self._process_due_entries()
+            if not first_due_key or first_due_key == previous_key:
                 break  # a repeated entry could not even be rescheduled
-            first = expired  # the leases of the revoked tokens are now due
+            previous_key = first_due_key  # the leases of the revoked tokens are now due
         self.systems.start_workers(include_held=not self._leases.secrets.is_on_hold())
         times = (
             next_at,
@@ -254,13 +254,13 @@ class ExpirationWorker:
             del self._tidying[kind]
 
     def _on_entry_added(self, due_time: float) -> None:
-        self._earliest = min(self._earliest, due_time)
+        self._earliest_due = min(self._earliest_due, due_time)
         if due_time < self._sleeps_until:
             self._wake.set()
 
     async def _sleep_until_due(self, next_at: float | None) -> None:
         now = self._now()
-        until = min(now + IDLE_SECONDS_MAX, self._earliest, float("inf") if next_at is None else next_at)
+        until = min(now + IDLE_SECONDS_MAX, self._earliest_due, float("inf") if next_at is None else next_at)
         self._sleeps_until = until
         try:
             async with asyncio.timeout(max(0.0, until - now)):

@@ -122,10 +122,10 @@ class LeaseIndex:
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
         index_tx, old_records = tx.at(self.view), {} if before is None else build_records(before)
-        new = build_records(lease)
-        for key in old_records.keys() - new.keys():
+        new_records = build_records(lease)
+        for key in old_records.keys() - new_records.keys():
             index_tx.delete(key)
-        for key, value in new.items():
+        for key, value in new_records.items():
             if old_records.get(key) != value:
                 index_tx.put(key, value)
         if lease.due:

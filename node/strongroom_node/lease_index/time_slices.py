@@ -24,11 +24,11 @@ class Pacer:
 
     def __init__(self) -> None:
         self._next_at = 0.0
-        self._first = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def wait_for_slot(self) -> None:
         """Wait for the next slot. After an idle period, this only yields to the event loop."""
-        async with self._first:
+        async with self._lock:
             await asyncio.sleep(max(0.0, self._next_at - asyncio.get_running_loop().time()))
             self.record_slice()
 

@@ -170,7 +170,7 @@ class NestedACL(ACL):
 def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int | None:
     """Return the depth of the highest namespace whose policies allow a request; 0 for root, None if none does.
 
-    The token's home does not show a caller's authority: a tenant's group may have members from the root namespace.
+    The token's home does not show a caller's privileges: a tenant's group may have members from the root namespace.
     """
     if isinstance(acl, NestedACL):
         layers = acl.layers

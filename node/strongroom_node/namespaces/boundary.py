@@ -95,12 +95,12 @@ class Boundary:
             return await runtime.pipeline.handle(request, route)
         runtime.guard.lineage = lineage
         runtime.users += 1
-        before, namespace_before = CURRENT_REQUEST.set(request), CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
+        request_reset, namespace_reset = CURRENT_REQUEST.set(request), CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
         try:
             return await runtime.pipeline.handle(request, route)
         finally:
-            CURRENT_REQUEST.reset(before)
-            CURRENT_NAMESPACE_ID.reset(namespace_before)
+            CURRENT_REQUEST.reset(request_reset)
+            CURRENT_NAMESPACE_ID.reset(namespace_reset)
             runtime.release()
 
     def _find_preflight_home(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:

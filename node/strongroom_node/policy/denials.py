@@ -27,8 +27,8 @@ class WildcardDenial:
         self.permission = Permission(pattern, capability.DENY)
         self._is_prefix = pattern.endswith("*")
         self._parts = pattern.removesuffix("*").split("/")
-        form = "/".join(map(_build_segment_regex, self._parts))
-        self._expression = re.compile(f"({form}){'.*' if self._is_prefix else ''}", re.DOTALL)
+        regex = "/".join(map(_build_segment_regex, self._parts))
+        self._expression = re.compile(f"({regex}){'.*' if self._is_prefix else ''}", re.DOTALL)
 
     def match_priority(self, path: str) -> Priority | None:
         """Return the rule's priority for a path, or None if the path does not match."""

@@ -105,15 +105,15 @@ def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectVa
         yield block.labels[0] if block.labels else "path", block.body, block.position.line
 
 
-def _parse_rule(written: str, body: hcl.ObjectValue, line: int) -> PathRule:
+def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int) -> PathRule:
     names = {item.name for item in body.items}
     try:
-        check_template(written)
+        check_template(raw_path)
     except TemplateInvalid as error:
         raise _ParseError(f"failed to validate policy templating: {error}") from None
     if not names <= _PATH_KEYS:
-        _check_keys(body, _PATH_KEYS, f"path {_quote_string(written)}: ")
-    path = written.removeprefix("/")
+        _check_keys(body, _PATH_KEYS, f"path {_quote_string(raw_path)}: ")
+    path = raw_path.removeprefix("/")
     if "+*" in path:
         raise _ParseError(f"path {_quote_string(path)}: invalid use of wildcards ('+*' is forbidden)")
     try:
@@ -135,7 +135,7 @@ def _parse_rule(written: str, body: hcl.ObjectValue, line: int) -> PathRule:
             line=line,
         )
     except _ParseError as error:
-        raise _ParseError(f"path {_quote_string(written)}: {error}") from None
+        raise _ParseError(f"path {_quote_string(raw_path)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
         raise _ParseError("max_wrapping_ttl cannot be less than min_wrapping_ttl")
     for key in UNENFORCED_KEYS:

@@ -147,8 +147,8 @@ class PolicyStore:
 
     def read_password_policy(self, name: str) -> str | None:
         """Return the text of a password policy, or None if it does not exist."""
-        records = self._passwords.get_checked(name, _decode_password_policy)
-        return None if records is None else records[0]
+        decoded = self._passwords.get_checked(name, _decode_password_policy)
+        return None if decoded is None else decoded[0]
 
     def read_entropy_source(self, name: str) -> str:
         """Return the `entropy_source` that was written with a password policy. It has no effect."""
@@ -187,10 +187,10 @@ class PolicyStore:
         """Generate a password from the named policy, or from the default policy if `name` is empty. Raises NotFound."""
         if not name:
             return self._generator.generate(DEFAULT_POLICY)
-        records = self._passwords.get_checked(name, _decode_password_policy)
-        if records is None:
+        decoded = self._passwords.get_checked(name, _decode_password_policy)
+        if decoded is None:
             raise NotFound(format_multierror("policy does not exist"))
-        return self._generator.generate(records[1])
+        return self._generator.generate(decoded[1])
 
 
 def _read_policy(view: StorageView, name: str, *, has_root: bool) -> StoredPolicy | None:

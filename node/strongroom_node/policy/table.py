@@ -11,7 +11,7 @@ from strongroom_node.sdk.names.spelling import Spelling
 
 _TABLE_BYTES: Final = 800
 _RULE_BYTES: Final = 100
-"""The measured memory of an empty table, and of a rule's place in it."""
+"""The measured memory of an empty table, and of a rule's entry in it."""
 
 
 class RuleTable:
@@ -21,9 +21,9 @@ class RuleTable:
     """
 
     __slots__ = (
-        "_chain",
         "_entries",
         "_exact_paths",
+        "_parent_indexes",
         "_patterns",
         "_prefixes",
         "_segments",
@@ -42,7 +42,7 @@ class RuleTable:
         self.rules: list[ResolvedRule] = []
         self.spellings: dict[Spelling, RuleTable] = {}
         """The results of `compile_spelling` that the ACLs with this table share."""
-        before = {} if base is None else base._patterns  # noqa: SLF001  -- same class
+        base_patterns = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
             if rule.expires:
                 if now >= rule.expires:
@@ -51,7 +51,9 @@ class RuleTable:
             self.rules.append((policy, path, rule))
             permission = self._patterns.get(path)
             if permission is None:
-                permission = self._patterns[path] = before[path].copy() if path in before else Permission(path)
+                permission = self._patterns[path] = (
+                    base_patterns[path].copy() if path in base_patterns else Permission(path)
+                )
             permission.merge(rule, policy)
         self.exact: dict[str, Permission] = {}
         prefixes: dict[str, Permission] = {}
@@ -66,7 +68,7 @@ class RuleTable:
         self._exact_paths = sorted(self.exact)
         self._prefixes = sorted(prefixes)
         self._entries = [_build_prefix_entry(path, prefixes[path]) for path in self._prefixes]
-        self._chain = _find_parent_prefixes(self._prefixes)
+        self._parent_indexes = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
         self.size_bytes = _TABLE_BYTES + _RULE_BYTES * len(self.rules)
         """The estimated memory of the table, without `spellings` and the parsed policies."""
@@ -101,7 +103,7 @@ class RuleTable:
         """
         index = bisect_right(self._prefixes, path) - 1
         while index >= 0 and not path.startswith(self._prefixes[index]):
-            index = self._chain[index]
+            index = self._parent_indexes[index]
         return index
 
     def grants_below(self, prefix: str) -> bool:
@@ -155,14 +157,14 @@ def _build_prefix_entry(path: str, permission: Permission) -> Entry:
 
 def _find_parent_prefixes(ordered: list[str]) -> list[int]:
     """Return, for each entry of a sorted list, the index of the longest other entry that is its prefix, or -1."""
-    chain: list[int] = []
-    open_: list[int] = []
+    parent_indexes: list[int] = []
+    prefix_stack: list[int] = []
     for index, path in enumerate(ordered):
-        while open_ and not path.startswith(ordered[open_[-1]]):
-            open_.pop()
-        chain.append(open_[-1] if open_ else -1)
-        open_.append(index)
-    return chain
+        while prefix_stack and not path.startswith(ordered[prefix_stack[-1]]):
+            prefix_stack.pop()
+        parent_indexes.append(prefix_stack[-1] if prefix_stack else -1)
+        prefix_stack.append(index)
+    return parent_indexes
 
 
 def _select_by_prefix(ordered: list[str], prefix: str) -> list[str]:

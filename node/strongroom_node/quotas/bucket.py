@@ -116,17 +116,17 @@ class RateLimitBuckets:
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
         owner = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
         offset = owner % CLIENTS_MAX * _WINDOW.size
-        stored_key, started, used, blocked_until = _WINDOW.unpack_from(self._table, offset)
-        if stored_key != owner:
-            started, used, blocked_until = now, 0.0, 0.0
+        stored_owner, started, request_count, blocked_until = _WINDOW.unpack_from(self._table, offset)
+        if stored_owner != owner:
+            started, request_count, blocked_until = now, 0.0, 0.0
         if now >= started + rule.interval or now < started:
-            started, used = now, 0.0
+            started, request_count = now, 0.0
         if now < blocked_until:
-            wait = blocked_until - now
-        elif used + 1.0 > max(rule.rate, 1.0):
+            retry_after = blocked_until - now
+        elif request_count + 1.0 > max(rule.rate, 1.0):
             blocked_until = now + rule.block_interval if rule.block_interval else 0.0
-            wait = max(started + rule.interval, blocked_until) - now
+            retry_after = max(started + rule.interval, blocked_until) - now
         else:
-            used, blocked_until, wait = used + 1.0, 0.0, 0.0
-        _WINDOW.pack_into(self._table, offset, owner, started, used, blocked_until)
-        return RateLimitDecision(allowed=not wait, retry_after_seconds=wait)
+            request_count, blocked_until, retry_after = request_count + 1.0, 0.0, 0.0
+        _WINDOW.pack_into(self._table, offset, owner, started, request_count, blocked_until)
+        return RateLimitDecision(allowed=not retry_after, retry_after_seconds=retry_after)

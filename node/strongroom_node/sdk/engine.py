@@ -118,6 +118,7 @@ class EngineType:
     connections: Callable[[Any], Iterable[str]] | None = None
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
     built_in_mount_only: bool = False
+    """Whether this is a singleton, such as `sys/`, that operators cannot mount."""
     help: str = ""
     tear_down: Callable[[Any], Awaitable[None]] | None = None
     """Deletes the external objects that have no lease, when the mount is disabled and its leases are revoked.

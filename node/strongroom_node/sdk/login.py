@@ -56,6 +56,6 @@ def require_unchanged(before: object, now: object) -> None:
 
 
 def require_same_policies(token: TokenEntry, today: TokenParams) -> None:
-    """Reject a renewal with BadRequest if a fresh login would grant different policies."""
+    """Reject a renewal with BadRequest if `today`, the parameters of a fresh login, have different policies."""
     if set(token.policies) - {"default"} != set(today.policies) - {"default"}:
         raise BadRequest("failed to renew entry: policies have changed, not renewing")

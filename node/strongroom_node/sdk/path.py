@@ -267,7 +267,7 @@ class PathTable:
         if relative.endswith("/") and operation in LISTS:
             relative = relative[:-1]
         head = relative.partition("/")[0]
-        second: tuple[Path, dict[str, str]] | None = None
+        fallback: tuple[Path, dict[str, str]] | None = None
         patterns = (
             self._by_first_segment.get(head) if head in self._literal_first_segments else self._placeholder_patterns
         )
@@ -279,8 +279,8 @@ class PathTable:
                 continue
             if operation in path.handlers or operation is Operation.HELP:
                 return path, path_match.groupdict()
-            second = second or (path, path_match.groupdict())
-        return second
+            fallback = fallback or (path, path_match.groupdict())
+        return fallback
 
 
 def allow_in_namespaces(*paths: Path) -> tuple[Path, ...]:

@@ -8,7 +8,7 @@ Declare a record type once, with its storage prefix. Only its fields and validat
     ROLES: Final = Records("role/", Role)
 
     def _update_role(before: Role | None, request: Request) -> Role:
-        role = updated(before or Role(), request)
+        role = apply_request_fields(before or Role(), request)
         if role.ttl > DAY:
             raise BadRequest("ttl is at most a day")
         return role

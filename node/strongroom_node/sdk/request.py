@@ -62,7 +62,7 @@ class Upload(Protocol):
 
 @renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody(Protocol):
-    """A request body whose decoding is deferred until the caller is authenticated."""
+    """A request body that is decoded only after authentication. `is_known` means that the caller is authenticated."""
 
     def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
         """Return whether the body has one of these media types. Raises RequestTooLarge, as `read` does."""

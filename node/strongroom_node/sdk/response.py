@@ -82,7 +82,7 @@ class ChunkedBody(Protocol):
 
 @dataclass(slots=True)
 class Stream:
-    """A response body of any size, outside the envelope.
+    """A response body of any size, outside the envelope. `pieces` yields its chunks.
 
     If the stream fails, the connection is aborted so that the client cannot mistake the body for complete.
     """

@@ -63,8 +63,10 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
         namespace_id, relative = descendants.locate(path.removeprefix("/"))
         with descendants.keep_open(namespace_id) as components:
             resolver = components.acl_resolver
-            identity = resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
-            acl = await resolver.load_acl(entry, identity)
+            identity_policies = (
+                resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
+            )
+            acl = await resolver.load_acl(entry, identity_policies)
             data[path] = await _look_up_capabilities(components, acl, relative)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]

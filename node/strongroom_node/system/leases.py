@@ -192,15 +192,15 @@ _LIST: Final[dict[str, Field]] = {
     "prefix": Text("Prefix of the lease IDs."),
     **PAGE_FIELDS,
 }
-_KINDS: Final[dict[str, Field]] = {
+_IRREVOCABLE_FIELDS: Final[dict[str, Field]] = {
     "type": Text("irrevocable", query=True),
     "include_child_namespaces": Bool("Include child namespaces.", query=True),
     "limit": Text("At most so many; none for all.", query=True),
 }
 
 PATHS: Final = allow_in_namespaces(
-    Path("leases", fields=_KINDS, read=list_irrevocable, sudo=True, help="List irrevocable leases."),
-    Path("leases/count", fields=_KINDS, read=count_irrevocable, help="Count irrevocable leases."),
+    Path("leases", fields=_IRREVOCABLE_FIELDS, read=list_irrevocable, sudo=True, help="List irrevocable leases."),
+    Path("leases/count", fields=_IRREVOCABLE_FIELDS, read=count_irrevocable, help="Count irrevocable leases."),
     Path(
         "leases/lookup",
         fields=_LEASE,

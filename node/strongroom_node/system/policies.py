@@ -101,14 +101,14 @@ def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> in
 
 
 _NAME = {"name": Text("Name of the policy.")}
-_CASELESS = {"name": WrittenName("Name of the policy.")}
+_CASE_INSENSITIVE_NAME = {"name": WrittenName("Name of the policy.")}
 _TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.", max_length=BASE64_LENGTH_MAX)}
 
 PATHS = allow_in_namespaces(
     Path("policies/acl", list=list_policies, help="List the policies."),
     Path(
         "policies/acl/{name+}",
-        fields={**_CASELESS, **_TEXT},
+        fields={**_CASE_INSENSITIVE_NAME, **_TEXT},
         read=read_policy,
         update=write_policy,
         delete=delete_policy,
@@ -121,7 +121,7 @@ PATHS = allow_in_namespaces(
     Path(
         "policy/{name+}",
         fields={
-            **_CASELESS,
+            **_CASE_INSENSITIVE_NAME,
             **_TEXT,
             "rules": Text("The older name of policy.", deprecated=True, max_length=BASE64_LENGTH_MAX),
         },

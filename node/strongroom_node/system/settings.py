@@ -46,23 +46,23 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
     settings: dict[str, Any] = {}
     warnings: list[str] = []
-    readable, last = 0, ""
+    readable_count, last_path = 0, ""
     pacer = Pacer()
     async for route, path, name in _iter_settings(router, _locate_setting(router, after) if after else None):
         await pacer.add_work(_SETTING_COST)
         full_path = route.mount.path + _fill_pattern(path, name)
         if not await _is_read_allowed(engine.components, acl, path, full_path):
             continue
-        if readable == limit:
-            return Response(data={"settings": settings, "after": last}, warnings=warnings)
-        readable, last = readable + 1, full_path
+        if readable_count == limit:
+            return Response(data={"settings": settings, "after": last_path}, warnings=warnings)
+        readable_count, last_path = readable_count + 1, full_path
         try:
             values = await _read_setting(route, path, name, request, _list_public_fields(path))
         except (FrameInvalid, msgspec.DecodeError):
-            warnings.append(f"{last} is omitted: its record is corrupt")
+            warnings.append(f"{last_path} is omitted: its record is corrupt")
             continue
         if values is not None:
-            settings[last] = values
+            settings[last_path] = values
     return Response(data={"settings": settings}, warnings=warnings)
 
 

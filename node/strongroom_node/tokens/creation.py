@@ -134,10 +134,10 @@ def draft_token(
     token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
 ) -> TokenDraft:
     """Determine the properties of the new token. Raise BadRequest if the request is not allowed."""
-    kind = _resolve_token_type(token_request, role)
+    token_type = _resolve_token_type(token_request, role)
     _validate_custom_id(token_request.id, is_sudo=context.is_sudo)
     policies = _resolve_policies(token_request, parent, role, is_sudo=context.is_sudo)
-    _require_assignable(policies, parent, kind)
+    _require_assignable(policies, parent, token_type)
     is_orphan = _is_orphan(token_request, role, context)
     if token_request.period > 0 and not context.is_sudo:
         raise BadRequest("root or sudo privileges required to create periodic token")
@@ -152,8 +152,8 @@ def draft_token(
         creation_time=context.now,
         explicit_max_ttl=token_request.explicit_max_ttl,
         period=token_request.period,
-        renewable=token_request.renewable and kind == "service" and (role is None or role.renewable),
-        type=kind,
+        renewable=token_request.renewable and token_type == "service" and (role is None or role.renewable),
+        type=token_type,
         entity_id=context.entity_id or ("" if is_orphan else parent.entity_id),
         role="" if role is None else role.name,
         bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(context.entity_id)),
@@ -207,15 +207,15 @@ def _apply_role_limits(requested: TokenRequest, role: TokenRole | None) -> tuple
 
 
 def _resolve_token_type(requested: TokenRequest, role: TokenRole | None) -> str:
-    kind = requested.type
+    token_type = requested.type
     if role is not None:
         if role.token_type in {"service", "batch"}:
-            kind = role.token_type
-        elif not kind:
-            kind = role.token_type.removeprefix("default-")
-    if kind not in {"", "service", "batch"}:
+            token_type = role.token_type
+        elif not token_type:
+            token_type = role.token_type.removeprefix("default-")
+    if token_type not in {"", "service", "batch"}:
         raise BadRequest("invalid 'token_type' value")
-    if kind != "batch":
+    if token_type != "batch":
         return "service"
     for name, value in (
         ("explicit_max_ttl", requested.explicit_max_ttl),
@@ -292,7 +292,7 @@ def _resolve_role_policies(requested: TokenRequest, parent: TokenEntry, role: To
     return policies
 
 
-def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str) -> None:
+def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, token_type: str) -> None:
     for name in policies:
         if name in NOT_ASSIGNABLE:
             raise BadRequest(f'cannot assign policy "{name}"')
@@ -301,7 +301,7 @@ def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str
     if ROOT not in parent.policies:
         # Sudo on auth/token/create must not allow escalation to root.
         raise BadRequest("root tokens may not be created without parent token being root")
-    if kind == "batch":
+    if token_type == "batch":
         raise BadRequest("batch tokens cannot be root tokens")
 
 

@@ -101,8 +101,8 @@ async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
 
 
 def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
-    identity = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
-    data = responses.describe_token(entry, token, identity, engine.store.now())
+    identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
+    data = responses.describe_token(entry, token, identity_policies, engine.store.now())
     if entry.namespace:
         data["namespace_path"] = engine.store.namespace.path
     return Response(data=data)
@@ -179,8 +179,8 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
         return compute_ttl(requested, limits, stored.creation_time, engine.store.now())
 
     renewed, granted = await engine.store.renew(entry, decide)
-    identity = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
-    auth = responses.build_auth(renewed, token, identity)
+    identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
+    auth = responses.build_auth(renewed, token, identity_policies)
     auth.lease_duration = int(granted.ttl)
     return Response(auth=auth, warnings=granted.warnings)
 

@@ -34,7 +34,7 @@ def draft_login_token(
         ttl=params.ttl, period=params.period, max_ttl=params.max_ttl, explicit_max_ttl=params.explicit_max_ttl
     )
     granted = compute_ttl(requested, context.limits, now, now)
-    kind, warnings = _resolve_token_type(params, context.token_type), list(granted.warnings)
+    token_type, warnings = _resolve_token_type(params, context.token_type), list(granted.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,
@@ -48,7 +48,7 @@ def draft_login_token(
         bound_cidrs=params.bound_cidrs,
         no_default_policy=params.no_default_policy,
     )
-    if kind == "service":  # a batch token is neither stored nor renewed
+    if token_type == "service":  # a batch token is neither stored nor renewed
         entry = msgspec.structs.replace(
             entry,
             type="service",
@@ -66,8 +66,8 @@ def draft_login_token(
 
 def _resolve_token_type(params: TokenParams, mount_token_type: str) -> str:
     """Return "service" or "batch". A use limit selects a service token unless the mount forces a type."""
-    kind = get_token_type(params.type, mount_token_type)
-    return "service" if params.num_uses and mount_token_type not in _FORCED_TYPES else kind
+    token_type = get_token_type(params.type, mount_token_type)
+    return "service" if params.num_uses and mount_token_type not in _FORCED_TYPES else token_type
 
 
 def _require_assignable(policies: tuple[str, ...]) -> None:

@@ -153,9 +153,9 @@ class TokenTree:
             self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False
         remaining_steps = steps - cost
-        cubbyhole = tx.at(self._cubbyholes).delete_tree(key, remaining_steps)
-        cost += cubbyhole + 1
-        if cubbyhole >= remaining_steps:
+        cubbyhole_key_count = tx.at(self._cubbyholes).delete_tree(key, remaining_steps)
+        cost += cubbyhole_key_count + 1
+        if cubbyhole_key_count >= remaining_steps:
             self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False
         packed = tx.get("id/" + key)
@@ -188,13 +188,13 @@ class TokenTree:
             after = names[-1]
         return removed
 
-    async def _tidy_index(self, prefix: str, is_lost: Callable[[Transaction, str], bool]) -> int:
+    async def _tidy_index(self, prefix: str, is_dangling: Callable[[Transaction, str], bool]) -> int:
         removed, after = 0, ""
         while keys := self._view.walk(prefix, after=after, limit=STEPS_MAX):
             with self._view.transaction() as tx:
                 for key in keys:
                     with suppress(*DECODE_ERRORS):  # an unreadable token still exists
-                        if is_lost(tx, key):
+                        if is_dangling(tx, key):
                             tx.delete(f"{prefix}/{key}")
                             removed += 1
             await tx.commit()

@@ -162,13 +162,13 @@ def describe_role(role: TokenRole) -> dict[str, Any]:
 
 def _read_renamed_field(request: Request, deprecated_name: str) -> dict[str, Any]:
     """Read a field under its current or deprecated name. Keep the deprecated field only if the request used it."""
-    new = f"token_{deprecated_name}"
+    current_name = f"token_{deprecated_name}"
     empty: Any = () if deprecated_name == "bound_cidrs" else 0.0
-    if request.has(new):
-        return {new: _parse_field_value(deprecated_name, request.get(new)), deprecated_name: empty}
+    if request.has(current_name):
+        return {current_name: _parse_field_value(deprecated_name, request.get(current_name)), deprecated_name: empty}
     if request.has(deprecated_name):
         value = _parse_field_value(deprecated_name, request.get(deprecated_name))
-        return {new: value, deprecated_name: value}
+        return {current_name: value, deprecated_name: value}
     return {}
 
 
@@ -196,14 +196,14 @@ def validate_role(role: TokenRole) -> None:
         raise BadRequest("error parsing role fields: 'token_num_uses' cannot be negative")
     if role.token_type != "batch":
         return
-    start = "'token_type' cannot be 'batch' when role is set to generate"
+    error_prefix = "'token_type' cannot be 'batch' when role is set to generate"
     if not role.orphan:
-        raise BadRequest(f"{start} non-orphan tokens")
+        raise BadRequest(f"{error_prefix} non-orphan tokens")
     if role.token_period:
-        raise BadRequest(f"{start} periodic tokens")
+        raise BadRequest(f"{error_prefix} periodic tokens")
     if role.renewable:
-        raise BadRequest(f"{start} renewable tokens")
+        raise BadRequest(f"{error_prefix} renewable tokens")
     if role.token_explicit_max_ttl:
-        raise BadRequest(f"{start} tokens with an explicit max TTL")
+        raise BadRequest(f"{error_prefix} tokens with an explicit max TTL")
     if role.token_num_uses:
-        raise BadRequest(f"{start} tokens with limited uses")
+        raise BadRequest(f"{error_prefix} tokens with limited uses")

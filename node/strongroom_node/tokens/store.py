@@ -256,10 +256,10 @@ class TokenStore:
         self._salt = token_tx.get_checked("salt", bytes) or b""
         if not self._salt:
             raise Unavailable("the token store is not ready")
-        is_chosen = bool(token)
+        is_custom_id = bool(token)
         token = token or ids.generate_service_token() + self._suffix
         key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor() + self._suffix
-        if is_chosen and token_tx.get("id/" + key) is not None:
+        if is_custom_id and token_tx.get("id/" + key) is not None:
             raise BadRequest("cannot create a token with a duplicate ID")
         expire_time = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)
         entry = replace(
@@ -340,12 +340,12 @@ class TokenStore:
             stored = None if packed is None else decode_entry(packed)
             if stored is None or not is_alive(stored, self.now()):
                 raise PermissionDenied
-            used = replace(stored, num_uses=stored.num_uses - 1 or LAST_USE)
-            if used.num_uses == LAST_USE:
-                used = self._schedule_last_use_revocation(tx, used)
-            tx.put("id/" + entry.key, encode_entry(used))
+            updated_entry = replace(stored, num_uses=stored.num_uses - 1 or LAST_USE)
+            if updated_entry.num_uses == LAST_USE:
+                updated_entry = self._schedule_last_use_revocation(tx, updated_entry)
+            tx.put("id/" + entry.key, encode_entry(updated_entry))
         await tx.commit()
-        return used
+        return updated_entry
 
     def _schedule_last_use_revocation(self, tx: Transaction, entry: TokenEntry) -> TokenEntry:
         due = self.now() + LAST_USE_SECONDS_MAX

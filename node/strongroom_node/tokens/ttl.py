@@ -43,39 +43,41 @@ def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: f
     Both times are rounded down to whole seconds, so that a lease renewed immediately reports its full TTL. The expiry
     itself never exceeds the exact limit. Raises BadRequest if the max TTL has already been reached.
     """
-    longest = min([limits.max, *(limit for limit in (requested.max_ttl, requested.explicit_max_ttl) if limit > 0)])
-    if longest <= 0:
+    effective_max_ttl = min(
+        [limits.max, *(limit for limit in (requested.max_ttl, requested.explicit_max_ttl) if limit > 0)]
+    )
+    if effective_max_ttl <= 0:
         raise BadRequest("max TTL must be greater than zero")
     warnings: list[str] = []
     if requested.period > 0:
         ttl = requested.period
-        if ttl > longest:
+        if ttl > effective_max_ttl:
             warnings.append(
                 f'period of "{format_short_duration(ttl)}" exceeded the effective max_ttl of '
-                f'"{format_short_duration(longest)}"; period value is capped accordingly'
+                f'"{format_short_duration(effective_max_ttl)}"; period value is capped accordingly'
             )
-            ttl = longest
-        allowed = requested.explicit_max_ttl
+            ttl = effective_max_ttl
+        lifetime_limit = requested.explicit_max_ttl
     else:
         ttl = requested.increment if requested.increment > 0 else requested.ttl if requested.ttl > 0 else limits.default
-        allowed = longest
-    if allowed <= 0:
+        lifetime_limit = effective_max_ttl
+    if lifetime_limit <= 0:
         return GrantedTTL(ttl, now + ttl, warnings)
-    left = math.floor(start) + allowed - math.floor(now)
-    if left <= 0 or start + allowed <= now:
+    remaining = math.floor(start) + lifetime_limit - math.floor(now)
+    if remaining <= 0 or start + lifetime_limit <= now:
         raise BadRequest("past the max TTL, cannot renew")
-    if ttl > left:
+    if ttl > remaining:
         warnings.append(
             f'TTL of "{format_short_duration(ttl)}" exceeded the effective max_ttl of '
-            f'"{format_short_duration(left)}"; TTL value is capped accordingly'
+            f'"{format_short_duration(remaining)}"; TTL value is capped accordingly'
         )
-        ttl = left
-    return GrantedTTL(ttl, min(now + ttl, start + allowed), warnings)
+        ttl = remaining
+    return GrantedTTL(ttl, min(now + ttl, start + lifetime_limit), warnings)
 
 
-def min_positive(*lengths: float) -> float:
+def min_positive(*durations: float) -> float:
     """Return the smallest positive value, or 0 if there is none."""
-    return min((length for length in lengths if length > 0), default=0.0)
+    return min((length for length in durations if length > 0), default=0.0)
 
 
 def compute_remaining(expire_time: float, now: float) -> int:

@@ -8,7 +8,7 @@ from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.expiration.reachability import Reachability
-from strongroom_node.expiration.tasks import TAKEOVER_DELAY_SECONDS
+from strongroom_node.expiration.tasks import FAILOVER_DELAY_SECONDS
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.tasks import TaskType
@@ -53,21 +53,21 @@ async def rotations(request, monkeypatch):
         rotations = Rotations(node, request.param)
         await node.request("update", "sys/namespaces/team")
         await node.request("update", f"{request.param}sys/mounts/db", type="rotating")
-        await asyncio.sleep(0)  # background tasks start, and with them the takeover delay
+        await asyncio.sleep(0)  # background tasks start, and with them the failover delay
         yield rotations
 
 
 async def test_takeover_delay_is_not_extended_by_a_step_back(rotations):
     rotations.node.step_clock(-STEP_SECONDS)
     await rotations.schedule(1)
-    assert await rotations.count_after(TAKEOVER_DELAY_SECONDS - 1) == 0
+    assert await rotations.count_after(FAILOVER_DELAY_SECONDS - 1) == 0
     assert await rotations.count_after(2) == 1
 
 
 async def test_takeover_delay_is_not_shortened_by_a_step_forward(rotations):
     await rotations.schedule(1)
     rotations.node.step_clock(STEP_SECONDS)
-    assert await rotations.count_after(TAKEOVER_DELAY_SECONDS - 1) == 0
+    assert await rotations.count_after(FAILOVER_DELAY_SECONDS - 1) == 0
     assert await rotations.count_after(2) == 1
 
 
@@ -82,7 +82,7 @@ async def test_task_that_was_scheduled_before_a_step_back_keeps_its_period(rotat
 
 async def test_task_that_a_faster_node_scheduled_keeps_its_delay_after_a_takeover(rotations):
     node = rotations.node
-    await rotations.count_after(TAKEOVER_DELAY_SECONDS + 1)
+    await rotations.count_after(FAILOVER_DELAY_SECONDS + 1)
     node.time += STEP_SECONDS
     await rotations.schedule(PERIOD_SECONDS)
     await node.request("update", "sys/seal")

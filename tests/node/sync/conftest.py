@@ -8,7 +8,7 @@ from support.harness.due_work import revoke_all_due, visit_all_due
 from support.harness.node import Node, running_node
 from support.servers.moto import running_moto
 
-from strongroom_node.expiration.tasks import TAKEOVER_DELAY_SECONDS
+from strongroom_node.expiration.tasks import FAILOVER_DELAY_SECONDS
 
 
 @dataclass
@@ -79,7 +79,7 @@ async def node(store, monkeypatch):
     async with running_node(undo_window=3600.0) as running:
         store.cloud.clock.attach(running)
         await running.request("read", "sys/sync/config")
-        running.time += TAKEOVER_DELAY_SECONDS + 1
+        running.time += FAILOVER_DELAY_SECONDS + 1
         yield running
 
 

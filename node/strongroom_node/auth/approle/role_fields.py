@@ -20,7 +20,7 @@ _RESET_VALUES: Final[dict[str, Any]] = {
 """The value that deleting a field resets it to, where that is not 0."""
 
 
-def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
+def _declare_field_path(last_segment: str, field: str, deprecated: str = "") -> Path:
     """Declare the path `role/<name>/<last>` for one field. Older clients may use the `deprecated` field name."""
     names = [name for name in (field, deprecated) if name]
     # Vault rejects an empty list of the secret IDs' CIDR blocks here, so null must not lift that restriction.
@@ -45,7 +45,7 @@ def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
         return None
 
     return Path(
-        f"role/{{role_name}}/{last}",
+        f"role/{{role_name}}/{last_segment}",
         fields={**NAME_FIELD, **fields},
         read=read,
         update=write,

@@ -27,7 +27,7 @@ SECRET_ID_CHARACTERS_MAX: Final = 4096
 METADATA_CHARACTERS_MAX: Final = 4096
 """The metadata is copied into every token issued for the secret ID."""
 
-_NEVER: Final = "0001-01-01T00:00:00Z"
+_GO_ZERO_TIME: Final = "0001-01-01T00:00:00Z"
 
 
 async def generate(engine: AppRoleEngine, request: Request) -> Response | None:
@@ -184,7 +184,7 @@ def _describe_secret_id(secret: SecretID) -> dict[str, Any]:
     return {
         "cidr_list": list(secret.bound_cidrs),
         "creation_time": format_micros(micros(secret.created)),
-        "expiration_time": format_micros(micros(secret.expires)) if secret.expires else _NEVER,
+        "expiration_time": format_micros(micros(secret.expires)) if secret.expires else _GO_ZERO_TIME,
         "last_updated_time": format_micros(micros(secret.updated)),
         "metadata": secret.metadata,
         "secret_id_accessor": secret.accessor,

@@ -34,8 +34,10 @@ async def _sweep_page(engine: AppRoleEngine) -> bool:
             delete_secret_id(tx, parse_due_key(due_key)[1])
             tx.delete(DUE + due_key)
         for role_prefix in deleted_prefixes:
-            left = [tx.delete_tree(f"{kind}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)]
-            if not any(left):
+            has_more = [
+                tx.delete_tree(f"{kind}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)
+            ]
+            if not any(has_more):
                 tx.delete(DELETED_ROLES + role_prefix)
     await tx.commit()
     return True

@@ -108,8 +108,12 @@ async def create_account_client(engine: AWSAuthEngine, account: str) -> AWSAccou
         if client.access_key
         else await load_node_credentials(engine.system)
     )
-    aws, other = AWSAccountClient(engine, keys), engine.get_sts_role(account)
-    return aws if other is None else AWSAccountClient(engine, await aws.assume_role(other.sts_role, other.external_id))
+    aws, sts_config = AWSAccountClient(engine, keys), engine.get_sts_role(account)
+    return (
+        aws
+        if sts_config is None
+        else AWSAccountClient(engine, await aws.assume_role(sts_config.sts_role, sts_config.external_id))
+    )
 
 
 def _parse_instance(item: ET.Element) -> EC2Instance:

@@ -73,14 +73,14 @@ def parse_signed_request(fields: dict[str, Any], client: ClientConfig) -> Signed
     authorization = _AUTHORIZATION.fullmatch(headers.get("authorization", ""))
     if authorization is None:
         raise BadRequest("iam_request_headers has no Signature Version 4 Authorization header for sts")
-    names = authorization["names"].split(";")
+    signed_names = authorization["names"].split(";")
     if client.iam_server_id_header_value:
-        _check_server_id(headers, names, client.iam_server_id_header_value)
+        _check_server_id(headers, signed_names, client.iam_server_id_header_value)
     target = _select_sts_endpoint(client, authorization["region"])
     host = _validate_signed_host(url, headers, target)
     allowed = _HEADERS.union(name.lower() for name in client.allowed_sts_header_values)
     forwarded_headers = {"authorization": headers["authorization"], "content-type": FORM}
-    for name in names:
+    for name in signed_names:
         if name not in allowed:
             raise BadRequest(f"invalid request header: {name[:64]}")
         if name != "content-length":  # computed from the body
@@ -121,7 +121,7 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
     return headers
 
 
-def _check_server_id(headers: dict[str, str], signed: list[str], expected: str) -> None:
+def _check_server_id(headers: dict[str, str], signed_names: list[str], expected: str) -> None:
     """Raise BadRequest unless the request was signed for this server, so that one for another cannot be replayed."""
     if SERVER_ID not in headers:
         raise BadRequest(
@@ -129,7 +129,7 @@ def _check_server_id(headers: dict[str, str], signed: list[str], expected: str) 
         )
     if headers[SERVER_ID] != expected:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: it names another server")
-    if SERVER_ID not in signed:
+    if SERVER_ID not in signed_names:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: vault header wasn't signed")
 
 

@@ -29,6 +29,7 @@ INPUT_CHARACTERS_MAX: Final = 1 << 15
 
 PKCS7: Final = "pkcs7"
 PLAIN: Final = "identity"
+"""The format of a document with a detached signature."""
 
 COMMERCIAL: Final = """-----BEGIN CERTIFICATE-----
 MIIC7TCCAq0CCQCWukjZ5V4aZzAJBgcqhkjOOAQDMFwxCzAJBgNVBAYTAlVTMRkw

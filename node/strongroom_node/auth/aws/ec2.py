@@ -85,8 +85,8 @@ def admit_instance(
     if document.pending_time < before.pending_time:
         raise PermissionDenied("instance meta-data is older than the one used for previous login")
     if not hmac.compare_digest(nonce.encode(), before.nonce.encode()):
-        may_change = role.allow_instance_migration and (not role.role_tag or tag.allow_instance_migration)
-        if not may_change or document.pending_time == before.pending_time:
+        may_change_nonce = role.allow_instance_migration and (not role.role_tag or tag.allow_instance_migration)
+        if not may_change_nonce or document.pending_time == before.pending_time:
             raise PermissionDenied("client nonce mismatch")
     return msgspec.structs.replace(
         before,
@@ -102,7 +102,7 @@ def _build_login(
     document: IdentityDocument,
     name: str,
     tag: RoleTag,
-    more_metadata: dict[str, str],
+    extra_metadata: dict[str, str],
 ) -> Login:
     available_metadata = {
         "role_id": role.role_id,
@@ -120,7 +120,7 @@ def _build_login(
         alias=available_metadata[identity.ec2_alias],
         alias_metadata=metadata,
         display_name=document.instance_id,
-        metadata={**metadata, **more_metadata},
+        metadata={**metadata, **extra_metadata},
         internal={
             "role": name,
             "instance_id": document.instance_id,
@@ -139,30 +139,28 @@ def _cap_max_ttl(token: TokenParams, max_ttl: float) -> TokenParams:
     return msgspec.structs.replace(token, max_ttl=capped_ttl)
 
 
-async def renew(engine: AWSAuthEngine, request: Request, role: Role, available_metadata: dict[str, Any]) -> Response:
+async def renew(engine: AWSAuthEngine, request: Request, role: Role, login_data: dict[str, Any]) -> Response:
     """Renew a token and extend the instance's access list entry.
 
     Raises PermissionDenied unless the instance is still running and on the access list.
     """
     if request.auth is None:
         raise PermissionDenied
-    _require_access_entry(engine.view, available_metadata["instance_id"])
-    aws = await create_account_client(engine, available_metadata["account_id"])
-    await aws.fetch_instance(
-        available_metadata["instance_id"], available_metadata["region"], available_metadata["account_id"]
-    )
+    _require_access_entry(engine.view, login_data["instance_id"])
+    aws = await create_account_client(engine, login_data["account_id"])
+    await aws.fetch_instance(login_data["instance_id"], login_data["region"], login_data["account_id"])
     now = engine.system.now()
-    expiry = now + _compute_entry_ttl(engine, role, available_metadata["max_ttl"])
+    expiry = now + _compute_entry_ttl(engine, role, login_data["max_ttl"])
     with engine.view.transaction() as tx:
-        entry = _require_access_entry(tx, available_metadata["instance_id"])
+        entry = _require_access_entry(tx, login_data["instance_id"])
         put_entry(
             tx,
             INSTANCES,
-            available_metadata["instance_id"],
+            login_data["instance_id"],
             msgspec.structs.replace(entry, updated=now, expires=expiry),
         )
     await tx.commit()
-    return Response(login=Renewal(token=_cap_max_ttl(role.token, available_metadata["max_ttl"])))
+    return Response(login=Renewal(token=_cap_max_ttl(role.token, login_data["max_ttl"])))
 
 
 def _require_access_entry(source: Any, instance_id: str) -> ListEntry:

@@ -129,10 +129,10 @@ async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn:
     """Return the principal's ARN including its path, which `arn` lacks if it is empty or that of an assumed role."""
     if principal.kind == "user" and arn:
         return arn
-    full, unique_id = await (await create_account_client(engine, principal.account)).fetch_full_arn(principal)
+    full_arn, unique_id = await (await create_account_client(engine, principal.account)).fetch_full_arn(principal)
     if unique_id != user_id:
         raise PermissionDenied("IAM principal no longer exists")
-    return full
+    return full_arn
 
 
 async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:

@@ -30,7 +30,7 @@ BOUNDS: Final = {
     "bound_subnet_id": "Allowed subnet IDs of instances.",
     "bound_vpc_id": "VPCs of instances.",
 }
-_PLAIN: Final = (
+_COPIED_FIELDS: Final = (
     "inferred_entity_type",
     "inferred_aws_region",
     "allow_instance_migration",
@@ -49,7 +49,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
         "resolve_aws_unique_ids": role.resolves_ids,
         "role_id": role.role_id,
         **{name: role.bounds.get(name, ()) for name in BOUNDS},
-        **{name: getattr(role, name) for name in _PLAIN},
+        **{name: getattr(role, name) for name in _COPIED_FIELDS},
     }
     return data | role.token.describe()
 
@@ -62,8 +62,8 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
     if request.has("bound_iam_principal_arn") or before is None or before.resolves_ids != role.resolves_ids:
         ids = await _resolve_unique_ids(engine, role)
 
-    def apply_resolved_ids(now: Role | None, _request: Request) -> Role:
-        if now != before:
+    def apply_resolved_ids(current_role: Role | None, _request: Request) -> Role:
+        if current_role != before:
             raise BadRequest("the role was modified concurrently; retry the request")
         return msgspec.structs.replace(role, principal_ids=ids)
 
@@ -94,7 +94,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
     if before is not None and kind != before.auth_type:
         raise BadRequest("changing auth_type on a role is not allowed")
     role = before or Role(auth_type=kind, role_id=random_uuid(), tag_key=random_bytes(32))
-    changes: dict[str, Any] = {name: request.fields[name] for name in _PLAIN if request.has(name)}
+    changes: dict[str, Any] = {name: request.fields[name] for name in _COPIED_FIELDS if request.has(name)}
     changes["bounds"] = role.bounds | {name: tuple(request.fields[name]) for name in BOUNDS if request.has(name)}
     if request.has("bound_iam_principal_arn"):
         changes["principals"] = tuple(request.fields["bound_iam_principal_arn"])

@@ -70,9 +70,9 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
     texts = decode_extensions(leaf)
     raw = {extension.oid.dotted_string: extension.value.public_bytes().hex() for extension in leaf.extensions}
     for requirement in role.required_extensions:
-        number, _, pattern = requirement.removeprefix("hex:").partition(":")
-        actual_value, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (texts, pattern)
-        if number not in actual_value or not matches_any(actual_value[number], [pattern]):
+        oid, _, pattern = requirement.removeprefix("hex:").partition(":")
+        values_by_oid, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (texts, pattern)
+        if oid not in values_by_oid or not matches_any(values_by_oid[oid], [pattern]):
             return False
     return True
 

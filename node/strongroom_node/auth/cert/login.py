@@ -169,7 +169,7 @@ def _build_metadata(match: RoleMatch, leaf: x509.Certificate) -> dict[str, str]:
     texts = decode_extensions(leaf)
     allowed = match.loaded_role.role.allowed_metadata_extensions
     return {
-        **{number.replace(".", "-"): texts[number] for number in allowed if number in texts},
+        **{oid.replace(".", "-"): texts[oid] for oid in allowed if oid in texts},
         "authority_key_id": _format_key_id(leaf, x509.AuthorityKeyIdentifier),
         "cert_name": match.name,
         "common_name": _get_common_name(leaf),

@@ -64,12 +64,12 @@ class OCSPCache:
 
     def find(self, cache_key: CacheKey, now: float) -> bool | None:
         """Return whether the certificate's cached status is good, or None if there is no unexpired result."""
-        is_good, until = self._statuses.get(cache_key, (None, 0.0))
-        return is_good if now < until else None
+        is_good, expires_at = self._statuses.get(cache_key, (None, 0.0))
+        return is_good if now < expires_at else None
 
-    def put(self, key: CacheKey, is_good: bool, until: float, size_max: int) -> None:
+    def put(self, key: CacheKey, is_good: bool, expires_at: float, size_max: int) -> None:
         """Cache a result, and evict the oldest entries beyond `size_max`."""
-        self._statuses[key] = is_good, until
+        self._statuses[key] = is_good, expires_at
         self._statuses.move_to_end(key)
         while len(self._statuses) > size_max:
             self._statuses.popitem(last=False)
@@ -88,15 +88,15 @@ async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now:
     servers = (role.ocsp_servers_override or _read_responder_urls(query.leaf))[:SERVERS_MAX]
     results: list[tuple[bool, float]] = []
     for url in servers:
-        ocsp_response = await _query_responder(url, query, now, retries=role.ocsp_max_retries)
-        if ocsp_response is not None:
-            results.append(ocsp_response)
-            if not ocsp_response[0] or not role.ocsp_query_all_servers:
+        result = await _query_responder(url, query, now, retries=role.ocsp_max_retries)
+        if result is not None:
+            results.append(result)
+            if not result[0] or not role.ocsp_query_all_servers:
                 break
     is_valid = all(is_status_good for is_status_good, _ in results)
     if not results or (is_valid and role.ocsp_query_all_servers and len(results) < len(servers)):
         return role.ocsp_fail_open
-    cache.put(cache_key, is_valid, min(until for _, until in results), cache_size_max or CACHE_SIZE_DEFAULT)
+    cache.put(cache_key, is_valid, min(expires_at for _, expires_at in results), cache_size_max or CACHE_SIZE_DEFAULT)
     return is_valid
 
 
@@ -147,12 +147,12 @@ def _extract_status(
         ):
             return None
         is_good = _STATUSES.get(single_response.certificate_status)
-        until = now if next_update is None else min(next_update.timestamp(), now + CACHE_TTL_SECONDS_MAX)
+        expires_at = now if next_update is None else min(next_update.timestamp(), now + CACHE_TTL_SECONDS_MAX)
         if max_age and is_good:  # an old response still proves a revocation
-            until = min(until, stale_at := single_response.this_update_utc.timestamp() + max_age)
+            expires_at = min(expires_at, stale_at := single_response.this_update_utc.timestamp() + max_age)
             if stale_at < now:
                 return None
-        return None if is_good is None else (is_good, until)
+        return None if is_good is None else (is_good, expires_at)
     return None
 
 

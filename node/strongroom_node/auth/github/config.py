@@ -37,16 +37,16 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     if request.has("base_url"):
         base_url = normalize_base_url(request.fields["base_url"])
     is_same = (organization.lower(), base_url) == (before.organization.lower(), before.base_url)
-    number, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
-    if not number:
+    organization_id, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
+    if not organization_id:
         try:
-            number = await fetch_organization_id(base_url, organization)
+            organization_id = await fetch_organization_id(base_url, organization)
         except RequestError as error:
             warning = NO_ID.format(reason="; ".join(error.messages))
 
     def build_config(before: Config | None, request: Request) -> Config:
         token = parse_token_params(request, None if before is None else before.token)
-        return Config(organization=organization, organization_id=number, base_url=base_url, token=token)
+        return Config(organization=organization, organization_id=organization_id, base_url=base_url, token=token)
 
     await CONFIG.change(engine, request, build_config)
     return Response(warnings=[warning]) if warning else None
@@ -60,11 +60,11 @@ def normalize_base_url(url: str) -> str:
         raise BadRequest(f"error parsing given base_url: {error}") from error
 
 
-async def store_organization_id(engine: GitHubEngine, config: Config, number: int) -> None:
+async def store_organization_id(engine: GitHubEngine, config: Config, organization_id: int) -> None:
     """Store the organization ID seen at the first login, unless the configuration has changed in the meantime."""
     with engine.view.transaction() as tx:
         if CONFIG.get(tx) == config:
-            CONFIG.put(tx, "", config, msgspec.structs.replace(config, organization_id=number))
+            CONFIG.put(tx, "", config, msgspec.structs.replace(config, organization_id=organization_id))
     await tx.commit()
 
 

@@ -171,12 +171,12 @@ async def _verify_id_token(
     if not token:
         raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
     id_claims = await issuer.verify_token(token, ("RS256",))
-    client, now = issuer.config.oidc_client_id, engine.system.now()
+    client_id, now = issuer.config.oidc_client_id, engine.system.now()
     metadata = await issuer.metadata.get()
-    claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client,)), role, now)
+    claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client_id,)), role, now)
     if role.bound_audiences and not set(role.bound_audiences) & set(read_audiences(id_claims)):
         raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
-    if id_claims.get("azp", client) != client:
+    if id_claims.get("azp", client_id) != client_id:
         raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
     if not hmac.compare_digest(str(id_claims.pop("nonce", "")).encode(), _derive_nonce(issuer, pending_login).encode()):
         raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")

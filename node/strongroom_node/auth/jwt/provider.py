@@ -37,14 +37,14 @@ class ProviderClient:
     def __init__(self, config: Config) -> None:
         """Send no request yet."""
         self._config = config
-        self._document = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
-        ca_pem = config.oidc_discovery_ca_pem if self._document else config.jwks_ca_pem
+        self._discovery_url = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
+        ca_pem = config.oidc_discovery_ca_pem if self._discovery_url else config.jwks_ca_pem
         uses_remote_keys = not config.jwt_validation_pubkeys
         self.tls: ssl.SSLContext | None = create_tls_context(ca_pem) if ca_pem and uses_remote_keys else None
 
     async def fetch_discovery_document(self) -> DiscoveryDocument:
         """Fetch the discovery document, and check that its issuer is the configured one."""
-        document = await self._fetch_json("GET", self._document)
+        document = await self._fetch_json("GET", self._discovery_url)
         try:
             metadata = msgspec.convert(document, DiscoveryDocument)
         except msgspec.ValidationError:
@@ -96,5 +96,5 @@ class ProviderClient:
         self, method: str, url: str, headers: dict[str, str] | None = None, body: bytes | None = None
     ) -> Any:
         return await request_json(
-            method, url, object, named_by=self._document, headers=headers, body=body, tls=self.tls
+            method, url, object, named_by=self._discovery_url, headers=headers, body=body, tls=self.tls
         )

@@ -45,8 +45,10 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
 
 def create_state(key: bytes, role: str, redirect_uri: str, client_nonce: str, now: float) -> OAuthState:
     """Create the state for a new login."""
-    bound = derive_secret(key, "client", client_nonce.encode("utf-8", "surrogatepass")) if client_nonce else ""
-    return OAuthState(random_bytes(_ID_BYTES), int(now) + STATE_TTL_SECONDS, role, redirect_uri, bound)
+    client_nonce_hash = (
+        derive_secret(key, "client", client_nonce.encode("utf-8", "surrogatepass")) if client_nonce else ""
+    )
+    return OAuthState(random_bytes(_ID_BYTES), int(now) + STATE_TTL_SECONDS, role, redirect_uri, client_nonce_hash)
 
 
 def encode_state(key: bytes, state: OAuthState) -> str:

@@ -17,7 +17,7 @@ _CALLER: Final = "the token that logs in"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 
-def connect(config: Config, caller: str, namespace: Namespace) -> KubernetesClient:
+def connect(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
     """Return an API client. It uses the caller's token if neither the configuration nor the pod provides one.
 
     Only a mount of the root namespace gets the pod's credentials: a tenant could have its token sent to any host.
@@ -26,7 +26,7 @@ def connect(config: Config, caller: str, namespace: Namespace) -> KubernetesClie
     client = create_client(
         config.host, config.ca_cert, config.reviewer, setting="token_reviewer_jwt", may_use_pod=may_use_pod
     )
-    return client if client.bearer else replace(client, bearer=caller, bearer_source=_CALLER)
+    return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER)
 
 
 async def _call(cluster: KubernetesClient, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:

@@ -22,6 +22,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     issuer: str = ""
     checks_issuer: bool = False
     is_local_allowed: bool = True
+    """Whether the token and CA of this node's pod may be used: the inverse of `disable_local_ca_jwt`."""
     uses_annotations: bool = False
 
     def __repr__(self) -> str:

@@ -63,9 +63,9 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     Raises BadRequest if the directory rejects the configured settings, or DirectoryFailed.
     """
     settings = config.settings
-    is_searched = settings.discoverdn or _has_bind_account(settings)
+    uses_search = settings.discoverdn or _has_bind_account(settings)
     user_match = None
-    if is_searched:
+    if uses_search:
         await bind_search_account(connection, config)
         user_match = await _find_user(connection, settings, username)
     dn = _build_bind_name(settings, username) if user_match is None else user_match.dn
@@ -77,7 +77,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         _log.warning("ldap user bind rejected", code=error.code)
         raise BadRequest(BIND_FAILED) from None
     may_be_hidden = bool(settings.upndomain) and settings.userfilter == USER_FILTER
-    if is_searched and user_match is None and not may_be_hidden:
+    if uses_search and user_match is None and not may_be_hidden:
         return None  # the bind only served to equalize timing
     if _has_bind_account(settings):
         await bind_search_account(connection, config)
@@ -104,9 +104,9 @@ async def _list_folded_spellings(connection: Connection, settings: Settings, use
     Active Directory treats `weiß` and `weiss` as one user. In OpenLDAP they are two, who must not share policies.
     """
     spellings = list_equivalent_spellings(username)
-    other = await _find_user(connection, settings, spellings[1]) if len(spellings) > 1 else None
-    own_entry = None if other is None else await _find_user(connection, settings, username)
-    return spellings if other is not None and own_entry is not None and own_entry.dn == other.dn else ()
+    variant_entry = await _find_user(connection, settings, spellings[1]) if len(spellings) > 1 else None
+    own_entry = None if variant_entry is None else await _find_user(connection, settings, username)
+    return spellings if variant_entry is not None and own_entry is not None and own_entry.dn == variant_entry.dn else ()
 
 
 def _is_other_spelling_match(username: str, names: list[str]) -> bool:
@@ -202,14 +202,14 @@ async def _resolve_alias_names(
     among siblings, and the distinguished name is used instead.
     """
     names = entry.texts(settings.userattr)
-    accented_names = _restore_accents(settings, names, username)
+    accented_name = _restore_accents(settings, names, username)
     if settings.username_as_alias:
-        return lower_case(accented_names), (*list_legacy_spellings(accented_names), *list_legacy_spellings(username))
+        return lower_case(accented_name), (*list_legacy_spellings(accented_name), *list_legacy_spellings(username))
     if settings.upndomain:
-        name, before = (
-            _build_bind_name(settings, candidate) for candidate in (lower_case(accented_names), username.lower())
+        name, former_name = (
+            _build_bind_name(settings, candidate) for candidate in (lower_case(accented_name), username.lower())
         )
-        return name, (*names, before) if before != name else tuple(names)
+        return name, (*names, former_name) if former_name != name else tuple(names)
     if len(names) != 1:
         raise BadRequest(
             f'the user has {len(names)} values of "{settings.userattr}"; set username_as_alias to use the '
@@ -236,8 +236,8 @@ def _restore_accents(settings: Settings, names: list[str], username: str) -> str
 
     Only the attribute by which the user was found is considered, because a user named José may log in as `jose`.
     """
-    is_account = settings.userattr.lower() == "samaccountname"
-    if not (is_account if settings.upndomain else settings.userfilter == USER_FILTER):
+    is_sam_account_name = settings.userattr.lower() == "samaccountname"
+    if not (is_sam_account_name if settings.upndomain else settings.userfilter == USER_FILTER):
         return username
     normalized_names = [unicodedata.normalize("NFKC", name) for name in names]
     matching_names = [

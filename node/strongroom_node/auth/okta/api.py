@@ -81,14 +81,14 @@ class OktaAPI:
 
     async def verify_password(self, username: str, password: str) -> AuthnTransaction:
         """Start a login. Raises CredentialsInvalid."""
-        return await self._advance("", {"username": username, "password": password})
+        return await self._post_authn("", {"username": username, "password": password})
 
     async def verify_factor(self, factor: Factor, state_token: str, passcode: str = "") -> AuthnTransaction:
         """Verify a passcode, or send or poll a push notification. Raises CredentialsInvalid."""
         body = {"stateToken": state_token} | ({"passCode": passcode} if passcode else {})
-        return await self._advance(f"/factors/{quote(factor.id, safe='')}/verify", body)
+        return await self._post_authn(f"/factors/{quote(factor.id, safe='')}/verify", body)
 
-    async def _advance(self, path: str, body: dict[str, str]) -> AuthnTransaction:
+    async def _post_authn(self, path: str, body: dict[str, str]) -> AuthnTransaction:
         response = await self._send_request("POST", f"{self._config.origin}/api/v1/authn{path}", body)
         if response.status in {400, 401, 403}:
             if b"E0000011" in response.body and not path:

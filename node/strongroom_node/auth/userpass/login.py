@@ -54,9 +54,9 @@ async def _rehash_password(engine: UserpassEngine, name: str, user: User, passwo
     """Rehash an imported password at the default cost, so that failed login timing does not reveal the user."""
     default_cost_hash = await engine.system.run_blocking(hash_password, password)
     with engine.view.transaction() as tx:
-        now = USERS.get(tx, name)
-        if now is not None and now.password_hash == user.password_hash:
-            USERS.put(tx, name, now, msgspec.structs.replace(now, password_hash=default_cost_hash))
+        current_user = USERS.get(tx, name)
+        if current_user is not None and current_user.password_hash == user.password_hash:
+            USERS.put(tx, name, current_user, msgspec.structs.replace(current_user, password_hash=default_cost_hash))
     await tx.commit()
 
 

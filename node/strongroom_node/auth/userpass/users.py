@@ -55,12 +55,12 @@ async def write_policies(engine: UserpassEngine, request: Request) -> Response |
 
 async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> bytes | None:
     """Return the hash of the request's new password, or None if it sets none. Raise BadRequest if it is invalid."""
-    password, ready = str(request.get("password", "")), str(request.get("password_hash", ""))
-    if password and ready:
+    password, provided_hash = str(request.get("password", "")), str(request.get("password_hash", ""))
+    if password and provided_hash:
         raise BadRequest("only one of password and password_hash may be given")
     try:
-        if ready:
-            return validate_hash(ready)
+        if provided_hash:
+            return validate_hash(provided_hash)
         if password:
             validate_password(password)
             return await engine.system.run_blocking(hash_password, password)

@@ -107,9 +107,9 @@ class AutoUnsealer:
         key_store.check_seal_type()
         if not key_store.is_initialized or not key_store.barrier.is_sealed:
             return True
-        guard = await key_store.resolve_active_seal()
-        self._log_migration_state(guard)
-        if guard is not key_store.seal:
+        active_seal = await key_store.resolve_active_seal()
+        self._log_migration_state(active_seal)
+        if active_seal is not key_store.seal:
             return False
         if not key_store.seal.stores_keys:
             return True
@@ -117,14 +117,16 @@ class AutoUnsealer:
         await self._open_barrier(await key_store.unwrap_root_key())
         return True
 
-    def _log_migration_state(self, guard: Seal) -> None:
+    def _log_migration_state(self, active_seal: Seal) -> None:
         key_store = self._key_store
-        is_pending = guard is not key_store.seal
+        is_pending = active_seal is not key_store.seal
         if is_pending == self._has_logged_migration:
             return
         self._has_logged_migration = is_pending
         if is_pending:
-            log.warning("seal migration is pending, unseal with -migrate", before=guard.kind, after=key_store.seal.kind)
+            log.warning(
+                "seal migration is pending, unseal with -migrate", before=active_seal.kind, after=key_store.seal.kind
+            )
         elif key_store.old_seal is not None:
             log.info(
                 "seal migration is complete; the disabled seal can be removed from the configuration",
@@ -132,26 +134,26 @@ class AutoUnsealer:
             )
 
     async def _retry_unseal(self, sleep: Sleep) -> None:
-        wait = _RETRY_BACKOFF.initial_seconds
+        delay = _RETRY_BACKOFF.initial_seconds
         while True:
-            await sleep(_POLL_INTERVAL_SECONDS if self.failure is None else wait)
+            await sleep(_POLL_INTERVAL_SECONDS if self.failure is None else delay)
             if self.is_finished:
                 return
             try:
                 if await self._attempt_unseal():
                     self.mark_unsealed()
                     return
-                self.failure, wait = None, _RETRY_BACKOFF.initial_seconds
+                self.failure, delay = None, _RETRY_BACKOFF.initial_seconds
             except (StorageError, RequestError) as error:
-                wait = _RETRY_BACKOFF.increase_delay(wait)
-                self._record_failure(error, wait)
+                delay = _RETRY_BACKOFF.increase_delay(delay)
+                self._record_failure(error, delay)
 
-    def _record_failure(self, error: Exception, wait: float) -> None:
+    def _record_failure(self, error: Exception, delay: float) -> None:
         now = self._clock()
         since = now if self.failure is None else self.failure.since
-        self.failure = AutoUnsealFailure(str(error), since, now + wait)
+        self.failure = AutoUnsealFailure(str(error), since, now + delay)
         seal = self._key_store.seal
-        fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": wait}
+        fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": delay}
         if isinstance(error, SealUnavailable):
             log.warning("seal unavailable", **fields)
         else:

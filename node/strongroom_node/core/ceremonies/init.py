@@ -80,13 +80,13 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
         plan = SharePlan(body.recovery_shares, body.recovery_threshold)
-        order = replace(await _validate_plan("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
+        init_request = replace(await _validate_plan("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
     else:
-        order = await _validate_plan("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
+        init_request = await _validate_plan("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
     if not body.root_token_pgp_key:
-        return order
+        return init_request
     with translate_errors():
-        return replace(order, root_recipient=parse_recipient(body.root_token_pgp_key))
+        return replace(init_request, root_recipient=parse_recipient(body.root_token_pgp_key))
 
 
 def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[str, ...]]:
@@ -94,13 +94,13 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
 
     Raises BadRequest if the request gives both with different values: either choice would surprise the operator.
     """
-    provided_fields = {name: regular_name for name, regular_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
+    provided_fields = {name: recovery_name for name, recovery_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
     if not provided_fields:
         return body, ()
     conflicts = [
         name
-        for name, regular_name in provided_fields.items()
-        if getattr(body, regular_name) not in (0, [], getattr(body, name))
+        for name, recovery_name in provided_fields.items()
+        if getattr(body, recovery_name) not in (0, [], getattr(body, name))
     ]
     if conflicts:
         raise BadRequest(
@@ -109,23 +109,23 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
             " and -recovery-pgp-keys"
         )
     merged = structs.replace(
-        body, **{regular_name: getattr(body, name) for name, regular_name in provided_fields.items()}
+        body, **{recovery_name: getattr(body, name) for name, recovery_name in provided_fields.items()}
     )
     return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided_fields)),)
 
 
-async def generate_keys(order: InitRequest, key_store: RootKeyStore) -> InitKeys:
+async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> InitKeys:
     """Generate the keys, store them in one commit, and return the shares. Call with the ceremony lock held.
 
     Everything that can fail happens before the commit: a store whose shares were never returned would be lost.
     """
     root_key = key_store.generate_key()
-    held_key = key_store.generate_key()
-    has_shares = order.plan != NO_PLAN
-    shares = split_key(held_key, order.plan, key_store.entropy) if has_shares else []
-    encrypted_shares = await encrypt_shares(shares, order.recipients)
+    combined_key = key_store.generate_key()
+    has_shares = init_request.plan != NO_PLAN
+    shares = split_key(combined_key, init_request.plan, key_store.entropy) if has_shares else []
+    encrypted_shares = await encrypt_shares(shares, init_request.recipients)
     with translate_errors():
-        await key_store.initialize(root_key, held_key, order.plan)
+        await key_store.initialize(root_key, combined_key, init_request.plan)
     return InitKeys(root_key, tuple(encrypted_shares), key_store.seal.stores_keys)
 
 

@@ -44,7 +44,7 @@ class Rekey:
         self._key_store = key_store
         self._is_recovery = is_recovery
         self._progress: RekeyProgress | None = None
-        self._backup = "recovery-keys" if is_recovery else "unseal-keys"
+        self._backup_name = "recovery-keys" if is_recovery else "unseal-keys"
 
     def reset(self) -> None:
         """Drop the rekey in progress and wipe its shares."""
@@ -56,17 +56,17 @@ class Rekey:
         """Return the progress of the rekey. Raises Sealed."""
         self._require_unsealed()
         progress = self._progress
-        order = RekeyParameters(NO_PLAN) if progress is None else progress.order
+        parameters = RekeyParameters(NO_PLAN) if progress is None else progress.order
         status = {
             "nonce": "" if progress is None else progress.nonce,
             "started": progress is not None,
-            "t": order.plan.threshold,
-            "n": order.plan.shares,
+            "t": parameters.plan.threshold,
+            "n": parameters.plan.shares,
             "progress": 0 if progress is None else len(progress.shares),
             "required": self._key_store.read_share_plan().threshold,
-            "pgp_fingerprints": list(order.pgp_fingerprints) or None,
-            "backup": order.has_backup,
-            "verification_required": order.is_verified,
+            "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
+            "backup": parameters.has_backup,
+            "verification_required": parameters.is_verified,
         }
         if progress is not None and progress.is_verifying:
             status["verification_nonce"] = progress.verification_nonce
@@ -83,9 +83,9 @@ class Rekey:
         if body.pgp_keys and len(body.pgp_keys) != body.secret_shares:
             raise BadRequest("incorrect number of PGP keys for rekey")
         require_replaceable(self._progress, "rekey", is_authorized=is_authorized)
-        order = await self._validate_request(body)
+        parameters = await self._validate_request(body)
         await self._key_store.run_exclusive(
-            lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_authorized))
+            lambda: self._start_rekey(RekeyProgress(parameters, random_uuid(), is_guarded=is_authorized))
         )
         warnings = [warning for list_warnings in self._warning_sources for warning in list_warnings()]
         return self.get_status() | ({"warnings": warnings} if warnings else {})
@@ -144,7 +144,7 @@ class Rekey:
     def read_backup(self) -> dict[str, Any]:
         """Return the encrypted shares of the last rekey with a backup. Raises BadRequest if there are none."""
         with translate_errors():
-            record = self._key_store.barrier.view(BACKUP_PREFIX).get(self._backup)
+            record = self._key_store.barrier.view(BACKUP_PREFIX).get(self._backup_name)
         if record is None:
             raise BadRequest("no backed-up keys found")
         backup = codec.unpack(record)
@@ -158,7 +158,7 @@ class Rekey:
         """Delete the encrypted shares, if there are any."""
         with translate_errors():
             with self._key_store.barrier.view(BACKUP_PREFIX).transaction() as tx:
-                tx.delete(self._backup)
+                tx.delete(self._backup_name)
             await tx.commit()
 
     async def _start_rekey(self, progress: RekeyProgress) -> None:
@@ -186,8 +186,8 @@ class Rekey:
             share_plan = self._key_store.read_share_plan()
             if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
-            word = "rekey" if self._is_recovery else "generation"
-            shares = progress.offer(nonce, share, share_plan.threshold, word, is_authenticated=is_authorized)
+            operation_name = "rekey" if self._is_recovery else "generation"
+            shares = progress.offer(nonce, share, share_plan.threshold, operation_name, is_authenticated=is_authorized)
         if shares is None:
             return self.get_status()
         await self._authenticate(shares, share_plan.threshold)
@@ -239,33 +239,33 @@ class Rekey:
         key_store = self._key_store
         with translate_errors(f"failed to compute {'recovery' if self._is_recovery else 'root'} key: "):
             key = combine_shares(shares, threshold)
-        failed = "recovery key verification failed" if key_store.seal.stores_keys else "failed to read root key"
-        with translate_errors(f"{failed}: "):
+        error_prefix = "recovery key verification failed" if key_store.seal.stores_keys else "failed to read root key"
+        with translate_errors(f"{error_prefix}: "):
             await key_store.authenticate(key)
 
     async def _generate_new_key(self, progress: RekeyProgress) -> dict[str, Any]:
         """Generate the new key after authentication, and either put it into effect or await its verification."""
-        key_store, order = self._key_store, progress.order
+        key_store, parameters = self._key_store, progress.order
         new_key = key_store.generate_key()
         returns_shares = self._is_recovery or not key_store.seal.stores_keys
-        shares = split_key(new_key, order.plan, key_store.entropy) if returns_shares else []
+        shares = split_key(new_key, parameters.plan, key_store.entropy) if returns_shares else []
         with translate_errors():
-            recipients = await parse_recipients(order.pgp_keys, order.plan.shares)
+            recipients = await parse_recipients(parameters.pgp_keys, parameters.plan.shares)
             encrypted_shares = await encrypt_shares(shares, recipients)
-        if order.has_backup:
+        if parameters.has_backup:
             await self._store_backup(progress, encrypted_shares)
         response = {
             "nonce": progress.nonce,
             "complete": True,
             **build_key_fields("keys", encrypted_shares),
-            "pgp_fingerprints": list(order.pgp_fingerprints) or None,
-            "backup": order.has_backup,
-            "verification_required": order.is_verified,
+            "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
+            "backup": parameters.has_backup,
+            "verification_required": parameters.is_verified,
         }
-        if order.is_verified:
+        if parameters.is_verified:
             progress.begin_verification(new_key, random_uuid())
             return response | {"verification_nonce": progress.verification_nonce}
-        await self._commit_new_key(new_key, order.plan)
+        await self._commit_new_key(new_key, parameters.plan)
         self.reset()
         return response
 
@@ -291,7 +291,7 @@ class Rekey:
         keys = group_by_fingerprint(progress.order.pgp_fingerprints, encrypted_shares)
         with translate_errors():
             with self._key_store.barrier.view(BACKUP_PREFIX).transaction() as tx:
-                tx.put(self._backup, codec.pack({"nonce": progress.nonce, "keys": keys}))
+                tx.put(self._backup_name, codec.pack({"nonce": progress.nonce, "keys": keys}))
             await tx.commit()
 
     def _require_started(self, name: str) -> RekeyProgress:

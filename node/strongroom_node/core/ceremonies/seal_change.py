@@ -140,20 +140,20 @@ class SealChange:
         if shares is None:
             return status, []
         with translate_errors("invalid key: "):
-            held_key = combine_shares(shares, threshold)
-        await self._commit_change(attempt, held_key)
+            combined_key = combine_shares(shares, threshold)
+        await self._commit_change(attempt, combined_key)
         status |= {"complete": True, "seal_type": attempt.seal.kind}
         return status, await self._wait_for_nodes_to_apply(attempt)
 
-    async def _commit_change(self, attempt: _Attempt, held_key: bytes) -> None:
+    async def _commit_change(self, attempt: _Attempt, combined_key: bytes) -> None:
         """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
         key_store, barrier = self._key_store, self._key_store.barrier
         replaced = self._read_wrapped_keys()
         with translate_errors("key verification failed, submit all keys again: "):
             root_key = barrier.keys.root_key()
-            await key_store.authenticate_offline(held_key)
+            await key_store.authenticate_offline(combined_key)
         try:
-            records = await key_store.build_seal_records(attempt.seal, root_key, held_key)
+            records = await key_store.build_seal_records(attempt.seal, root_key, combined_key)
         except SealError as error:
             raise _translate_seal_error(error) from error
         await self._verify_seal_on_nodes(attempt)

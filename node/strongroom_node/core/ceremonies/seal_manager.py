@@ -256,12 +256,12 @@ class SealManager:
     async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
         if self._share_unsealer.is_invited:
             raise BadRequest("Vault is already initialized")
-        order = await validate_init(body, self.key_store)
+        init_request = await validate_init(body, self.key_store)
         await self._before_init()
-        keys = await generate_keys(order, self.key_store)
+        keys = await generate_keys(init_request, self.key_store)
         self._has_seal.set()
-        log.info("initialized", seal=self.key_store.seal.kind, shares=order.plan.shares)
-        token, warnings = "", list(order.warnings)
+        log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.plan.shares)
+        token, warnings = "", list(init_request.warnings)
         try:
             await self._unseal_barrier(keys.root_key)
             token = await self._create_root_token()
@@ -273,8 +273,8 @@ class SealManager:
                 reason=str(error),
             )
             warnings.append(keys.explain_missing_token(str(error) or type(error).__name__))
-        if token and order.root_recipient is not None:
-            token = base64.b64encode(order.root_recipient.encrypt(token.encode())).decode()
+        if token and init_request.root_recipient is not None:
+            token = base64.b64encode(init_request.root_recipient.encrypt(token.encode())).decode()
         if not self.key_store.seal.stores_keys and not self.is_sealed:
             await self._seal_barrier()
         return keys.build_response(token, warnings)

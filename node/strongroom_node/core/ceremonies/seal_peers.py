@@ -17,7 +17,7 @@ from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 
 CHECK: Final = "seal-check"
-"""Prove that the node's configured seal unwraps the payload, a probe that the new seal wrapped."""
+"""Verify that the node's configured seal unwraps the payload, a probe that the new seal wrapped."""
 
 ADOPT: Final = "seal-adopt"
 """Apply the committed change and switch to the staged seal."""

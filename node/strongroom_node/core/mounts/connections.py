@@ -33,8 +33,9 @@ _MILLISECONDS: Final = 1000.0
 
 @renamed_members(asking="track_call", waiting="track_waiting")
 class ExternalSystem:
-    """The implementation of `sdk.connections.Connection`. `state` is "unused", "ok", "slow", "refused" or "away".
+    """The implementation of `sdk.connections.Connection`.
 
+    `state` is "unused", "ok", "slow", "refused" (the credentials are rejected) or "away" (unreachable).
     `since` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
     """
 

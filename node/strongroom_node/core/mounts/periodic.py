@@ -28,10 +28,10 @@ class PeriodicRunner:
     """Runs the `periodic` hook of each mount that declares one. A slow mount does not block the others."""
 
     def __init__(
-        self, mounts: MountTable, route_of: Callable[[Mount], Route], *, is_on_hold: Callable[[], bool]
+        self, mounts: MountTable, get_route: Callable[[Mount], Route], *, is_on_hold: Callable[[], bool]
     ) -> None:
         self._mounts = mounts
-        self._route_of = route_of
+        self._get_route = get_route
         self._is_on_hold = is_on_hold
 
     async def run(self) -> None:
@@ -56,7 +56,7 @@ class PeriodicRunner:
 
     async def _run_mount_hook(self, mount: Mount) -> float:
         try:
-            route = self._route_of(mount)
+            route = self._get_route(mount)
             if route.type.periodic is None:
                 return math.inf
             hook = route.type.periodic_on_hold if self._is_on_hold() else route.type.periodic

@@ -14,21 +14,21 @@ from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, Plu
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.scope import Scope
 
-_STORAGE = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
+_FIXED_STORAGE_PREFIXES = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
 """Singleton mounts with fixed storage prefixes that other components use: revoking a token deletes its cubbyhole."""
 
 
 def get_storage_prefix(mount: Mount) -> str:
     """Return the prefix of the view that a mount's engine receives."""
-    return _STORAGE.get(mount.type, mount.storage_prefix)
+    return _FIXED_STORAGE_PREFIXES.get(mount.type, mount.storage_prefix)
 
 
 def find_installed_plugins() -> dict[tuple[str, bool], EntryPoint]:
     """Return the entry points of installed packages, by name and by whether they are auth methods. Takes 7 ms."""
     return {
-        (name, is_auth): point
+        (name, is_auth): entry_point
         for group, is_auth in ((ENGINES, False), (AUTH_METHODS, True))
-        for name, point in find_plugins(group).items()
+        for name, entry_point in find_plugins(group).items()
     }
 
 
@@ -47,9 +47,9 @@ class PluginCatalog:
         self._installed = installed
         self.external = services.external_plugins
 
-    def register(self, kind: EngineType) -> None:
+    def register(self, engine_type: EngineType) -> None:
         """Register a type that the server constructs."""
-        self._registered[kind.name, kind.is_auth] = kind
+        self._registered[engine_type.name, engine_type.is_auth] = engine_type
 
     def clear(self) -> None:
         """Unregister all types. They refer back to their namespace, which is then freed without a collection."""
@@ -83,29 +83,29 @@ class PluginCatalog:
             return auth_registry.load_auth_method(name)
         if not is_auth and name in engine_registry.BUILTIN:
             return engine_registry.load_engine_type(name)
-        point = self._installed.get((name, is_auth))
-        if point is None:
+        entry_point = self._installed.get((name, is_auth))
+        if entry_point is None:
             available = ", ".join(self.list_names("auth" if is_auth else "secret"))
             raise BadRequest(f"plugin not found in the catalog: {name[:100]} (available: {available})")
         try:
-            return load_plugin(point, EngineType)
+            return load_plugin(entry_point, EngineType)
         except PluginBroken as error:
             raise BadRequest(str(error)) from error
 
     def check_mountable(self, mount: Mount) -> None:
         """Raise BadRequest if the type does not exist, is not mountable, or rejects the mount's options."""
-        kind = self.find_mount_type(mount)
-        if kind.built_in_mount_only and self._services.mounts.get(mount.path) is None:
+        engine_type = self.find_mount_type(mount)
+        if engine_type.built_in_mount_only and self._services.mounts.get(mount.path) is None:
             raise BadRequest(f'mount type of "{mount.type}" is not mountable')
-        if kind.prepare is not None:
-            kind.prepare(mount)
+        if engine_type.prepare is not None:
+            engine_type.prepare(mount)
 
     def create_engine(self, mount: Mount) -> tuple[EngineType, Engine]:
         """Return a mount's type and a new engine instance for it."""
-        kind = self.find_mount_type(mount)
+        engine_type = self.find_mount_type(mount)
         view = self._scope.view(get_storage_prefix(mount))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
-        return kind, kind.create(context)
+        return engine_type, engine_type.create(context)
 
     def list_names(self, kind: str) -> list[str]:
         """List the plugins of a kind: `secret`, `auth` or `database`."""

@@ -105,7 +105,7 @@ class Router:
         self._mounts = mounts
         self._create_engine = create_engine
         self._loaded_mounts: dict[str, Mount] | None = None
-        self._longest = 0
+        self._longest_path_length = 0
         """The length of the longest mount path, which bounds the prefix search."""
         self._routes: dict[str, Route] = {}
         self._tables = tables
@@ -117,7 +117,7 @@ class Router:
         mounts = self._mounts.all()
         if mounts is not self._loaded_mounts:
             self._sync_routes(mounts)
-        slash_index = path.find("/", 0, self._longest)
+        slash_index = path.find("/", 0, self._longest_path_length)
         while slash_index >= 0:
             prefix = path[: slash_index + 1]
             route = self._routes.get(prefix)
@@ -125,7 +125,7 @@ class Router:
                 return route
             if prefix in mounts:
                 return self._create_route(mounts[prefix])
-            slash_index = path.find("/", slash_index + 1, self._longest)
+            slash_index = path.find("/", slash_index + 1, self._longest_path_length)
         with_slash = path + "/"
         return self._create_route(mounts[with_slash]) if with_slash in mounts else None
 
@@ -211,16 +211,16 @@ class Router:
             if mounts.get(path) != route.mount:
                 del self._routes[path]
                 close_in_background(route.engine, path, self._close_tasks)
-        self._loaded_mounts, self._longest = mounts, max(map(len, mounts), default=0)
+        self._loaded_mounts, self._longest_path_length = mounts, max(map(len, mounts), default=0)
 
     def _create_route(self, mount: Mount) -> Route:
         if self._is_closed:
             raise Sealed
-        kind, engine = self._create_engine(mount)
-        paths = kind.paths_for(mount) if kind.paths_for is not None else kind.paths
+        engine_type, engine = self._create_engine(mount)
+        paths = engine_type.paths_for(mount) if engine_type.paths_for is not None else engine_type.paths
         path_table = self._tables.get(id(paths))
         if path_table is None or path_table[0].paths is not paths:
             path_table = self._tables[id(paths)] = PathTable(paths), index_named_paths(paths)
-        route = Route(mount=mount, type=kind, engine=engine, table=path_table[0], names=path_table[1])
+        route = Route(mount=mount, type=engine_type, engine=engine, table=path_table[0], names=path_table[1])
         self._routes[mount.path] = route
         return route

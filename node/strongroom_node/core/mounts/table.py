@@ -71,9 +71,7 @@ class MountTable:
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
         self._by_accessor: dict[str, Mount] = {}
-        self._cached_generation: dict[str, dict[str, DecodedRecord[Mount]]] = {
-            prefix: {} for prefix in _STORAGE_PREFIXES
-        }
+        self._cached_records: dict[str, dict[str, DecodedRecord[Mount]]] = {prefix: {} for prefix in _STORAGE_PREFIXES}
 
     @property
     def generation(self) -> int:
@@ -84,11 +82,11 @@ class MountTable:
         """Return all mounts by path, as the same object until a mount changes. Auth paths start with `auth/`."""
         generation = self._scope.generation("mounts")
         if generation != self._generation:
-            self._cached_generation = {
+            self._cached_records = {
                 prefix: self._view.table(prefix, _decode_mount, cached)
-                for prefix, cached in self._cached_generation.items()
+                for prefix, cached in self._cached_records.items()
             }
-            entries = (entry.value for table in self._cached_generation.values() for entry in table.values())
+            entries = (entry.value for table in self._cached_records.values() for entry in table.values())
             self._mounts = {mount.path: mount for mount in entries}
             self._by_accessor = {mount.accessor: mount for mount in self._mounts.values()}
             self._generation = generation
@@ -109,10 +107,10 @@ class MountTable:
         Call this again before issuing anything that disabling the mount must revoke: the request may have waited a long
         time since it was routed.
         """
-        now = self.get_by_accessor(mount.accessor)
-        if now is None or now.tainted:
+        current_mount = self.get_by_accessor(mount.accessor)
+        if current_mount is None or current_mount.tainted:
             raise build_no_route_error(path)
-        return now
+        return current_mount
 
     def get_mount_ttl_limits(self, mount: Mount) -> TTLLimits:
         """Return the mount's lease TTL limits. A mount may exceed the server's maximum."""

@@ -34,12 +34,12 @@ def render_png(text: str, pixels: int) -> bytes:
     if not size <= pixels <= PIXELS_MAX:
         raise QRCapacityExceeded(f"an image of this code has between {size} and {PIXELS_MAX} pixels a side")
     scale = pixels // size
-    before = (pixels - len(rows) * scale) // 2
+    margin = (pixels - len(rows) * scale) // 2
     blank_scanline = bytes(1 + (pixels + 7) // 8)  # each scanline starts with its filter type, 0
-    lines = [blank_scanline] * before
+    lines = [blank_scanline] * margin
     for row in rows:
         row_bits = "".join("1" * scale if module else "0" * scale for module in row)
-        bits = ("0" * before + row_bits).ljust(8 * (len(blank_scanline) - 1), "0")
+        bits = ("0" * margin + row_bits).ljust(8 * (len(blank_scanline) - 1), "0")
         lines += [b"\0" + int(bits, 2).to_bytes(len(blank_scanline) - 1, "big")] * scale
     lines += [blank_scanline] * (pixels - len(lines))
     # One bit per pixel, with a palette in which 0 is light.

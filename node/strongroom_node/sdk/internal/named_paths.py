@@ -26,7 +26,7 @@ class NamedPath(NamedTuple):
 
     def build_path(self, captured: Mapping[str, str]) -> str:
         """Return the mount-relative path with these values filled in."""
-        return _PLACEHOLDER.sub(lambda verb_match: captured[verb_match[1]], self.path.pattern)
+        return _PLACEHOLDER.sub(lambda placeholder: captured[placeholder[1]], self.path.pattern)
 
 
 def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:

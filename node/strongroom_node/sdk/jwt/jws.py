@@ -57,8 +57,8 @@ class SignedToken:
         if len(text) > TOKEN_CHARACTERS_MAX:
             raise BadRequest(f"error validating token: it has more than {TOKEN_CHARACTERS_MAX} characters")
         try:
-            self._parts = jws.extract_compact(text.encode(), registry=_PARSING_REGISTRY)
-            key_id = self._parts.headers().get("kid")
+            self._compact_jws = jws.extract_compact(text.encode(), registry=_PARSING_REGISTRY)
+            key_id = self._compact_jws.headers().get("kid")
         except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
             raise BadRequest("error validating token: it is not a signed JWT") from None
         self.key_id: str = key_id if isinstance(key_id, str) else ""
@@ -74,7 +74,7 @@ class SignedToken:
     def read_unverified_claims(self) -> dict[str, Any]:
         """Return the claims without verifying the signature, for example to find the key. Raises BadRequest."""
         try:
-            return msgspec.json.decode(self._parts.payload, type=dict[str, Any])
+            return msgspec.json.decode(self._compact_jws.payload, type=dict[str, Any])
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
             raise BadRequest("error validating token: its claims are not a JSON object") from None
 
@@ -86,21 +86,21 @@ class SignedToken:
         if self.key_id and key.kid and key.kid != self.key_id:
             return False
         try:
-            return jws.validate_compact(self._parts, key, registry=registry)
+            return jws.validate_compact(self._compact_jws, key, registry=registry)
         except (JoseError, ValueError, TypeError):  # mismatched key type, algorithm or header
             return False
 
 
 def load_pem_key(text: str, key_id: str = "") -> Key:
     """Load a signing key from a PEM public key or certificate. Raise ValueError if it is unsupported."""
-    public = read_public_key(text)
+    public_key = read_public_key(text)
     parameters: KeyParameters | None = {"kid": key_id} if key_id else None
-    if isinstance(public, rsa.RSAPublicKey) and public.key_size >= RSA_BITS_MIN:
-        return RSAKey.import_key(public, parameters)
-    if isinstance(public, ec.EllipticCurvePublicKey):
-        return ECKey.import_key(public, parameters)
-    if isinstance(public, ed25519.Ed25519PublicKey):
-        return OKPKey.import_key(public, parameters)
+    if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size >= RSA_BITS_MIN:
+        return RSAKey.import_key(public_key, parameters)
+    if isinstance(public_key, ec.EllipticCurvePublicKey):
+        return ECKey.import_key(public_key, parameters)
+    if isinstance(public_key, ed25519.Ed25519PublicKey):
+        return OKPKey.import_key(public_key, parameters)
     raise ValueError("not a supported signing key")
 
 

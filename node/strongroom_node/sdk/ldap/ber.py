@@ -62,11 +62,11 @@ def decode_elements(content: bytes) -> list[tuple[int, bytes]]:
     decoded_elements: list[tuple[int, bytes]] = []
     offset = 0
     while offset < len(content):
-        where = find_span(content, offset)
-        if where is None or where[1] > len(content):
+        content_span = find_span(content, offset)
+        if content_span is None or content_span[1] > len(content):
             raise BERInvalid("an element extends beyond its parent")
-        decoded_elements.append((content[offset], content[where[0] : where[1]]))
-        offset = where[1]
+        decoded_elements.append((content[offset], content[content_span[0] : content_span[1]]))
+        offset = content_span[1]
     return decoded_elements
 
 

@@ -143,12 +143,12 @@ class _MessageProtocol(asyncio.Protocol):
     async def read_message(self) -> bytes:
         """Return the content of the next message. Raises DirectoryDisconnected or BERInvalid."""
         while True:
-            where = find_span(self.buffer)
-            if where is not None and where[1] > MESSAGE_BYTES_MAX:
+            content_span = find_span(self.buffer)
+            if content_span is not None and content_span[1] > MESSAGE_BYTES_MAX:
                 raise BERInvalid("the response is too large")
-            if where is not None and where[1] <= len(self.buffer):
-                content = bytes(self.buffer[where[0] : where[1]])
-                del self.buffer[: where[1]]
+            if content_span is not None and content_span[1] <= len(self.buffer):
+                content = bytes(self.buffer[content_span[0] : content_span[1]])
+                del self.buffer[: content_span[1]]
                 return content
             if self.is_closed:
                 raise DirectoryDisconnected("the directory closed the connection")
@@ -163,8 +163,8 @@ class Connection:
         """Wrap a transport. `seconds` is the timeout of each response; 0 means no timeout."""
         self._transport = transport
         self._protocol = wire
-        self._seconds = seconds
-        self._number = 0
+        self._timeout_seconds = seconds
+        self._message_id = 0
 
     @classmethod
     async def open(
@@ -173,16 +173,16 @@ class Connection:
         """Connect, optionally with TLS or StartTLS. Raises OSError or DirectoryFailed."""
         loop = asyncio.get_running_loop()
         name = host if tls is not None and not starts_tls else None
-        transport, wire = await loop.create_connection(
+        transport, protocol = await loop.create_connection(
             _MessageProtocol, host, port, ssl=None if starts_tls else tls, server_hostname=name
         )
-        connection = cls(transport, wire, seconds)
+        connection = cls(transport, protocol, seconds)
         if tls is None or not starts_tls:
             return connection
         try:
             await connection._send_extended_request(_START_TLS)
-            wire.require_no_pending_data()
-            connection._transport = await loop.start_tls(transport, wire, tls, server_hostname=host)
+            protocol.require_no_pending_data()
+            connection._transport = await loop.start_tls(transport, protocol, tls, server_hostname=host)
         except BaseException:
             transport.abort()
             raise
@@ -196,7 +196,7 @@ class Connection:
     def close(self) -> None:
         """Send an unbind request and close the connection without waiting."""
         with suppress(OSError, RuntimeError):
-            self._transport.write(encode_element(SEQUENCE, encode_integer(self._number + 1), _UNBIND))
+            self._transport.write(encode_element(SEQUENCE, encode_integer(self._message_id + 1), _UNBIND))
         self._transport.close()
 
     async def bind(self, name: str, password: str) -> None:
@@ -276,14 +276,14 @@ class Connection:
         await self._send_and_confirm(encode_element(_EXTENDED, *parts), _EXTENDED_RESPONSE)
 
     async def _search_page(self, query: Search, cookie: bytes, result_entries: list[Entry]) -> bytes:
-        """Append one page of results to `found`. Return the next page's cookie, which is empty after the last page."""
+        """Append one page of results to `result_entries`. Return the next page's cookie; empty after the last page."""
         request = encode_element(
             _SEARCH,
             encode_element(OCTETS, query.base.encode("utf-8", "replace")),
             encode_integer(query.scope, ENUMERATED),
             encode_integer(query.aliases, ENUMERATED),
             encode_integer(query.entries_max),
-            encode_integer(int(self._seconds)),
+            encode_integer(int(self._timeout_seconds)),
             encode_boolean(False),
             query.filter,
             encode_element(SEQUENCE, *(encode_element(OCTETS, name.encode()) for name in query.attributes)),
@@ -296,7 +296,7 @@ class Connection:
                 encode_element(SEQUENCE, encode_element(OCTETS, _PAGED_RESULTS), encode_element(OCTETS, value)),
             )
         self._send(request, control)
-        async with _guard_response(self._seconds):
+        async with _guard_response(self._timeout_seconds):
             while True:
                 tag, content, controls = await self._receive_response()
                 if tag == _ENTRY:
@@ -315,29 +315,29 @@ class Connection:
             result_entries: list[Entry] = []
             range_query = Search(entry.dn, _ANY_ENTRY_FILTER, [f"{name};range={start}-*"], Scope.BASE)
             await self._search_page(range_query, b"", result_entries)
-            part = result_entries[0] if result_entries else Entry(entry.dn, {})
-            entry.attributes[name].extend(part.attributes.get(name, []))
+            range_entry = result_entries[0] if result_entries else Entry(entry.dn, {})
+            entry.attributes[name].extend(range_entry.attributes.get(name, []))
             if len(entry.attributes[name]) > ENTRIES_MAX:
                 raise DirectoryFailed(f"an attribute has more than {ENTRIES_MAX} values")
-            next_start = part.more.get(name, 0)
+            next_start = range_entry.more.get(name, 0)
             start = next_start if next_start > start else 0
 
     async def _send_and_confirm(self, request: bytes, response_tag: int) -> None:
         self._send(request)
-        async with _guard_response(self._seconds):
+        async with _guard_response(self._timeout_seconds):
             tag, content, _ = await self._receive_response()
             if tag != response_tag:
                 raise ValueError
             _check_result(content)
 
     def _send(self, request: bytes, controls: bytes = b"") -> None:
-        self._number += 1
-        self._transport.write(encode_element(SEQUENCE, encode_integer(self._number), request, controls))
+        self._message_id += 1
+        self._transport.write(encode_element(SEQUENCE, encode_integer(self._message_id), request, controls))
 
     async def _receive_response(self) -> tuple[int, bytes, bytes]:
         """Return the tag, content and controls of the next response to the latest request."""
         (_, number), (tag, content), *optional_elements = decode_elements(await self._protocol.read_message())
-        if int.from_bytes(number) != self._number:  # 0 is a notice of disconnection
+        if int.from_bytes(number) != self._message_id:  # 0 is a notice of disconnection
             raise DirectoryDisconnected("the directory closed the connection")
         return tag, content, optional_elements[0][1] if optional_elements else b""
 

@@ -37,7 +37,7 @@ class Directory:
         has_tls = settings.starttls or any(address.has_tls for address in self._addresses)
         self._tls = settings.tls() if has_tls else None
         self._idle: dict[Connection, asyncio.TimerHandle] = {}
-        self._busy = 0
+        self._busy_count = 0
 
     async def run(self, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
         """Run `work` on an idle connection, and retry once on a new connection if the idle one was closed.
@@ -45,9 +45,9 @@ class Directory:
         A write (`is_change`) always gets a new connection, because its outcome is unknown if the connection drops.
         Raises Unavailable if too many connections are busy, Unreachable, and whatever `work` raises.
         """
-        if self._busy >= BUSY_MAX:
+        if self._busy_count >= BUSY_MAX:
             raise Unavailable("too many logins are waiting for the directory; try again later")
-        self._busy += 1
+        self._busy_count += 1
         try:
             idle_connection = None if is_change else self._pop_idle_connection()
             if idle_connection is not None:
@@ -57,7 +57,7 @@ class Directory:
                     pass
             return await self._run_on_connection(await self._open(), work)
         finally:
-            self._busy -= 1
+            self._busy_count -= 1
 
     def close(self) -> None:
         """Close all idle connections."""
@@ -66,17 +66,17 @@ class Directory:
 
     async def _run_on_connection(self, connection: Connection, work: Callable[[Connection], Awaitable[T]]) -> T:
         """Run `work`, and return the connection to the pool only if no response can still be in flight."""
-        is_done = False
+        is_reusable = False
         try:
             result = await work(connection)
         except DirectoryErrorResult:
-            is_done = True
+            is_reusable = True
             raise
         else:
-            is_done = True
+            is_reusable = True
             return result
         finally:
-            if is_done and connection.is_open and len(self._idle) < IDLE_MAX:
+            if is_reusable and connection.is_open and len(self._idle) < IDLE_MAX:
                 self._idle[connection] = asyncio.get_running_loop().call_later(
                     IDLE_SECONDS_MAX, self._close_idle_connection, connection
                 )
@@ -108,8 +108,8 @@ class Directory:
     async def _connect_to_server(self, address: Address) -> Connection:
         settings = self.settings
         tls = self._tls if address.has_tls or settings.starttls else None
-        starts = not address.has_tls and settings.starttls
-        return await Connection.open(address.host, address.port, tls, settings.request_timeout, starts_tls=starts)
+        starts_tls = not address.has_tls and settings.starttls
+        return await Connection.open(address.host, address.port, tls, settings.request_timeout, starts_tls=starts_tls)
 
 
 def _describe_error(error: Exception) -> str:

@@ -33,10 +33,7 @@ class FilterInvalid(ValueError):
 
 def escape(value: str) -> str:
     """Escape a value so that it is literal anywhere in a filter or a distinguished name (RFC 4514 and 4515)."""
-    return "".join(
-        chr(decode_escape) if decode_escape in _PLAIN else f"\\{decode_escape:02x}"
-        for decode_escape in value.encode("utf-8", "replace")
-    )
+    return "".join(chr(byte) if byte in _PLAIN else f"\\{byte:02x}" for byte in value.encode("utf-8", "replace"))
 
 
 def fill(template: str, values: Mapping[str, str]) -> str:

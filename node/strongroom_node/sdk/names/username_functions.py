@@ -101,22 +101,22 @@ _VERB: Final = re.compile(r"%(?:%|(-?\d{0,3}(?:\.\d{1,3})?)([svd])|)")
 
 def _printf(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
     """Format `%s`, `%v`, `%d` and `%%`. A mistake is an error; Go would write a note about it into the username."""
-    left = list(arguments[1:])
+    remaining = list(arguments[1:])
 
     def format_verb(verb: re.Match[str]) -> str:
         if verb[0] == "%%":
             return "%"
         is_number = verb[2] == "d"
-        if not verb[2] or not left or (is_number and type(left[0]) is not int):
+        if not verb[2] or not remaining or (is_number and type(remaining[0]) is not int):
             raise TemplateInvalid("printf of the username template takes %s, %v, %d and a value for each")
-        value = left.pop(0)
+        value = remaining.pop(0)
         text = value if is_number else format_value(value)
         return f"%{verb[1]}{'d' if is_number else 's'}" % text
 
     if not arguments or not isinstance(arguments[0], str):
         raise TemplateInvalid("printf of the username template begins with a text")
     formatted = _VERB.sub(format_verb, arguments[0])
-    if left:
+    if remaining:
         raise TemplateInvalid("printf of the username template has more values than places for them")
     return str(_check_length(formatted))
 

@@ -2,7 +2,7 @@
 
 
 def count(text: bytes, mark: bytes, enough: int) -> int:
-    """Count the occurrences of a byte, stopping at `enough`.
+    """Count the occurrences of the byte `mark`, up to the limit `enough`.
 
     `bytes.replace` uses a vectorized search: 138 KB take 9 us, compared with 140 us for `bytes.count`.
     """

@@ -37,6 +37,7 @@ class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The account that clients read, and any pending change. The engine stores this in one of its own records."""
 
     given: Account
+    """The current account, whose credentials clients read."""
     other: Account | None = None
     """The inactive one of two alternating users."""
     next: str = ""

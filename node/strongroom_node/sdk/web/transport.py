@@ -31,20 +31,20 @@ class _PublicAddressResolver(AbstractResolver):
     """Resolves names to public addresses only. aiohttp connects to what it returns, so no second lookup can differ."""
 
     def __init__(self) -> None:
-        self._names = aiohttp.ThreadedResolver()
+        self._resolver = aiohttp.ThreadedResolver()
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:
         resolved_entries = [
-            entry for entry in await self._names.resolve(host, port, family) if is_public(entry["host"])
+            entry for entry in await self._resolver.resolve(host, port, family) if is_public(entry["host"])
         ]
         if not resolved_entries:
             raise WebFailed(INTERNAL_ADDRESS_MESSAGE)
         return resolved_entries
 
     async def close(self) -> None:
-        await self._names.close()
+        await self._resolver.close()
 
 
 async def _create_connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
@@ -152,8 +152,8 @@ def _describe_error(error: Exception) -> str:
         if isinstance(error, kind):
             return reason
     if isinstance(error, aiohttp.ClientConnectorError):
-        number = error.os_error.errno
-        return f"cannot connect: {os.strerror(number).lower() if number else 'no route'}"
+        error_number = error.os_error.errno
+        return f"cannot connect: {os.strerror(error_number).lower() if error_number else 'no route'}"
     if isinstance(error, aiohttp.ClientOSError):
         return _CLOSED
     return "the response is not HTTP"

@@ -67,8 +67,8 @@ async def list_chains(engine: "SystemEngine", _request: Request) -> Response | N
 
 async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the anchors of one chain: the latest of each day."""
-    links = engine.core.audit_manager.anchors.list_anchors(request.get("chain"))
-    return Response(data={"links": [_describe_anchor(anchor) for anchor in links]}) if links else None
+    anchors = engine.core.audit_manager.anchors.list_anchors(request.get("chain"))
+    return Response(data={"links": [_describe_anchor(anchor) for anchor in anchors]}) if anchors else None
 
 
 def _parse_device_path(request: Request) -> str:

@@ -126,7 +126,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     await store.write(replace(state, serves_reads=serves_reads, max_staleness_seconds=float(int(seconds))))
 
 
-async def read_lost(engine: "SystemEngine", _request: Request) -> Response:
+async def read_lost_writes(engine: "SystemEngine", _request: Request) -> Response:
     """Return the writes that were lost in the last promotion."""
     return Response(data=_format_report(loss_report.read(engine.core.components.barrier)))
 
@@ -264,7 +264,7 @@ PATHS: Final = (
     ),
     Path(
         "replication/dr/lost",
-        read=read_lost,
+        read=read_lost_writes,
         on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
         help="List the writes that the last promotion lost.",
     ),

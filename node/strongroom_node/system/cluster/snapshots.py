@@ -19,10 +19,10 @@ GZIP = "application/gzip"
 
 def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
     """Return the component that saves and restores snapshots. Raises UnsupportedPath with single-node storage."""
-    archives = engine.core.cluster.archives
-    if archives is None:
+    snapshot_services = engine.core.cluster.archives
+    if snapshot_services is None:
         raise UnsupportedPath
-    return archives
+    return snapshot_services
 
 
 async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
@@ -41,10 +41,10 @@ async def force_restore_snapshot(engine: "SystemEngine", request: Request) -> No
 
 
 async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> None:
-    archives = require_snapshot_support(engine)
+    snapshot_services = require_snapshot_support(engine)
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")
-    await archives.restorer.restore(request.upload, is_forced=is_forced)
+    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced)
 
 
 async def verify_snapshot(engine: "SystemEngine", request: Request) -> Response:

@@ -127,7 +127,7 @@ class _Search:
 
 
 def _matches_patterns(path: str, patterns: list[list[str]]) -> bool:
-    """Return whether a path contains the pieces of each pattern in their order. This never backtracks."""
+    """Return whether a path contains the fragments of each pattern in their order. This never backtracks."""
     for fragments in patterns:
         end = 0
         for fragment in fragments:

@@ -55,8 +55,8 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
 
     A snapshot holds all namespaces, so only root accepts one. The path may lead into any other namespace.
     """
-    archives = require_snapshot_support(engine)
-    archives.restorer.require_active()
+    snapshot_services = require_snapshot_support(engine)
+    snapshot_services.restorer.require_active()
     if unknown := sorted(request.query.keys() - FIELDS.keys()):  # a mistyped dry_run must not change anything
         raise BadRequest(f"unknown query parameter {unknown[0][:64]!r}")
     request.fields = coerce_fields(FIELDS, request.query)
@@ -74,7 +74,7 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
         undo, mount = FolderUndo(components, engine.scans, caller, location, time), location.engine.mount
         query = ExportQuery(mount.uuid, mount.path, location.name, components.namespace.path)
         export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
-        verification = await archives.verifier.verify_upload(upload, export)
+        verification = await snapshot_services.verifier.verify_upload(upload, export)
         if verification.result != GOOD:
             raise BadRequest(f"cannot use the snapshot ({verification.reason}): {verification.error}")
         return await undo.run()

@@ -116,13 +116,13 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
     if not requested_from or not requested_to:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
     source, target = (_normalize_remount_path(path) for path in (requested_from, requested_to))
-    for path, word in ((source, "from"), (target, "to")):
+    for path, field_name in ((source, "from"), (target, "to")):
         if (
             path in PROTECTED_PATHS
             or path.startswith(("sys/", "cubbyhole/", "identity/", "audit/"))
             or path == "auth/token/"
         ):
-            raise BadRequest(f'cannot remount "{path}"' if word == "from" else f'cannot remount to "{path}"')
+            raise BadRequest(f'cannot remount "{path}"' if field_name == "from" else f'cannot remount to "{path}"')
     mount = components.mounts.get(source)
     if mount is None:
         raise BadRequest(f'no matching mount at "{source}"{_explain_remount_in_child(engine, source, target)}')

@@ -240,12 +240,12 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
     is_legacy = is_legacy and external_version is None
     if is_legacy and options.get("version", "") not in {"", "1"}:
         raise BadRequest(f'secrets engine "{kind}" does not allow setting a version')
-    full = normalize_mount_path(path, is_auth=is_auth)
-    if not is_auth and (full in PROTECTED_PATHS or full.startswith(tuple(PROTECTED_PATHS))):
-        raise BadRequest(f'cannot mount "{full}"')
+    full_path = normalize_mount_path(path, is_auth=is_auth)
+    if not is_auth and (full_path in PROTECTED_PATHS or full_path.startswith(tuple(PROTECTED_PATHS))):
+        raise BadRequest(f'cannot mount "{full_path}"')
     mount = Mount(
         uuid=random_uuid(),
-        path=full,
+        path=full_path,
         type=LEGACY_TYPES[kind] if is_legacy else kind,
         legacy_type=kind if is_legacy else "",
         accessor=generate_accessor(f"auth_{kind}" if is_auth else kind),
@@ -260,7 +260,7 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
         created=components.now(),
     )
     mount = msgspec.structs.replace(mount, config=_merge_config(components, mount, config))
-    components.mounts.check_free(full)
+    components.mounts.check_free(full_path)
     components.plugins.check_mountable(mount)
     return mount
 

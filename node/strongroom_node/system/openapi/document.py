@@ -136,12 +136,12 @@ class _DocumentBuilder:
 def _add_own_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *, generic: bool) -> None:
     """Add the paths that a mount has described itself, below the mount and with unique operation IDs."""
     items, schemas = external.parse_document(data)
-    variable = get_mount_parameter(mount)
-    prefix = f"{'auth/' if mount.is_auth else ''}{{{variable}}}/" if generic else mount.path
+    mount_parameter = get_mount_parameter(mount)
+    prefix = f"{'auth/' if mount.is_auth else ''}{{{mount_parameter}}}/" if generic else mount.path
     for relative, item in items.items():
         url = f"/{prefix}{relative.lstrip('/')}"
         if generic:
-            item["parameters"].append(_describe_mount_parameter(variable, mount))
+            item["parameters"].append(_describe_mount_parameter(mount_parameter, mount))
         for operation in external.list_operations(item):
             preferred_id = operation["operationId"]
             generated_id = re.sub(r"[^0-9A-Za-z]+", "-", mount.path + preferred_id)
@@ -154,10 +154,10 @@ def _add_own_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *, g
 
 
 def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
-    prefix, variable = mount.path, None
+    prefix, mount_parameter = mount.path, None
     if generic and mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
-        variable = get_mount_parameter(mount)
-        prefix = f"auth/{{{variable}}}/" if mount.is_auth else f"{{{variable}}}/"
+        mount_parameter = get_mount_parameter(mount)
+        prefix = f"auth/{{{mount_parameter}}}/" if mount.is_auth else f"{{{mount_parameter}}}/"
     url = "/" + prefix + _PLACEHOLDER.sub(r"{\1}", path.pattern)
     url = url.rstrip("/") or "/"
     item: dict[str, Any] = msgspec.json.decode(builder.paths[url]) if url in builder.paths else {}
@@ -165,8 +165,8 @@ def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
     captures = path.captures
     item["description"] = path.help
     item["parameters"] = [_describe_parameter(name, fields[name], "path") for name in captures]
-    if variable is not None:
-        item["parameters"].append(_describe_mount_parameter(variable, mount))
+    if mount_parameter is not None:
+        item["parameters"].append(_describe_mount_parameter(mount_parameter, mount))
     flags = {
         "x-vault-sudo": path.sudo,
         "x-vault-unauthenticated": path.unauthenticated,
@@ -202,10 +202,16 @@ def _describe_list_parameter(*, required: bool) -> dict[str, Any]:
     }
 
 
-def _describe_mount_parameter(variable: str, mount: Mount) -> dict[str, Any]:
+def _describe_mount_parameter(mount_parameter: str, mount: Mount) -> dict[str, Any]:
     default = mount.path.removeprefix("auth/").rstrip("/")
     schema = {"type": "string", "default": default}
-    return {"name": variable, "in": "path", "description": "Path of the mount.", "required": True, "schema": schema}
+    return {
+        "name": mount_parameter,
+        "in": "path",
+        "description": "Path of the mount.",
+        "required": True,
+        "schema": schema,
+    }
 
 
 def _describe_parameter(name: str, field: Field, location: str) -> dict[str, Any]:

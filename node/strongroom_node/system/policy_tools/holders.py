@@ -101,8 +101,8 @@ def _list_role_policies(
     return tuple(names)
 
 
-def _list_group_policies(members: Iterable[Group | None]) -> tuple[str, ...]:
-    return tuple(name for group in members if group is not None for name in group.policies or ())
+def _list_group_policies(member_groups: Iterable[Group | None]) -> tuple[str, ...]:
+    return tuple(name for group in member_groups if group is not None for name in group.policies or ())
 
 
 async def _iter_records(view: StorageView) -> AsyncGenerator[bytes, None]:

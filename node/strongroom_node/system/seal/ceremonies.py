@@ -39,7 +39,7 @@ SHARE_FIELDS: Final[dict[str, Field]] = {
     "key": Text("One key share.", required=True, secret=True),
     "nonce": Text("Nonce of the attempt."),
 }
-_WITH_TOKEN: Final = {
+_AUTHENTICATED_PATHS: Final = {
     "sys/generate-root/attempt": "generate-root-token/attempt",
     "sys/generate-root/update": "generate-root-token/update",
     "sys/rekey/init": "rotate/root/init",
@@ -92,7 +92,9 @@ def _create_handler(endpoint: str, method: str) -> Handler:
     return handle
 
 
-def _declare_path(endpoint: str, pattern: str, help_text: str, on_secondary: OnSecondary, *, is_open: bool) -> Path:
+def _declare_path(
+    endpoint: str, pattern: str, help_text: str, on_secondary: OnSecondary, *, is_unauthenticated: bool
+) -> Path:
     name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
@@ -103,7 +105,7 @@ def _declare_path(endpoint: str, pattern: str, help_text: str, on_secondary: OnS
         delete=_create_handler(endpoint, "DELETE"),
         list=_create_handler(endpoint, "LIST"),
         scan=_create_handler(endpoint, "SCAN"),
-        unauthenticated=is_open,
+        unauthenticated=is_unauthenticated,
         arbitrary=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
@@ -121,15 +123,17 @@ def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
     else:
         description, rule = "replacing the key shares", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS
     return (
-        _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", rule, is_open=True),
+        _declare_path(
+            endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", rule, is_unauthenticated=True
+        ),
         _declare_path(
             endpoint,
-            _WITH_TOKEN[endpoint],
+            _AUTHENTICATED_PATHS[endpoint],
             f"A step of {description}, for holders of a token.",
             (rule & ~OnSecondary.REKEY_ACCESS) | OnSecondary.NO_REDIRECT,
-            is_open=False,
+            is_unauthenticated=False,
         ),
     )
 
 
-PATHS: Final = tuple(path for endpoint in _WITH_TOKEN for path in _declare_path_pair(endpoint))
+PATHS: Final = tuple(path for endpoint in _AUTHENTICATED_PATHS for path in _declare_path_pair(endpoint))

@@ -130,8 +130,8 @@ def _require_capacity(store: SyncStore, key: str) -> None:
     if store.view.count(f"associations/{key}") >= ASSOCIATIONS_MAX:
         raise BadRequest(f"a destination has at most {ASSOCIATIONS_MAX} associations")
     capacity = store.get_config().queue_capacity
-    is_reachable = len(store.list_destinations()) * ASSOCIATIONS_MAX >= capacity  # counting a long queue is slow
-    if is_reachable and store.view.count("queue") >= capacity:
+    may_be_full = len(store.list_destinations()) * ASSOCIATIONS_MAX >= capacity  # counting a long queue is slow
+    if may_be_full and store.view.count("queue") >= capacity:
         raise TooManyRequests(f"the sync queue has reached its queue_capacity of {capacity}; retry later")
 
 

@@ -100,7 +100,7 @@ class Delivery:
         self._key = session.destination.key
         self._secret_id = secret_id
         self._is_removed = False
-        self._is_retried = True
+        self._should_retry = True
         self._next_change = 0.0
         """When the secret changes without a write: its version's deletion time, or its mount's expiry in the trash."""
 
@@ -144,7 +144,7 @@ class Delivery:
                 plan_copies, self._destination, association, components.namespace, body
             )
         except BadRequest:
-            self._is_retried = False  # only a change can help, and that queues the association again
+            self._should_retry = False  # only a change can help, and that queues the association again
             raise
 
     async def _send(self, copies: dict[str, SecretCopy]) -> None:
@@ -256,7 +256,7 @@ class Delivery:
             is_in_doubt = planned.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
             association = replace(association, error=message, failures=failures, is_sending=is_in_doubt, due=now)
             if association.changes == planned.changes:
-                due = min(filter(None, (retry_at if self._is_retried else 0.0, self._next_change)), default=0.0)
+                due = min(filter(None, (retry_at if self._should_retry else 0.0, self._next_change)), default=0.0)
                 association = replace(association, status=status, updated=now, due=due)
             store.put_association(tx, self._key, self._secret_id, association)
         await tx.commit()

@@ -92,13 +92,13 @@ def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
     `AWS_ENDPOINT_URL_<SERVICE>`, then `AWS_ENDPOINT_URL`, override the URL, as they do for AWS' own tools.
     """
     partition = find_region_partition(region)
-    host, signed_for = (
+    host, signing_region = (
         (partition.iam_host, partition.iam_region)
         if service == "iam"
         else (build_service_host(service, region), region)
     )
     override = os.environ.get(f"AWS_ENDPOINT_URL_{service.upper()}") or os.environ.get("AWS_ENDPOINT_URL")
-    return override or f"https://{host}", signed_for
+    return override or f"https://{host}", signing_region
 
 
 class AWS:
