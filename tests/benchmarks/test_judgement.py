@@ -19,7 +19,7 @@ def test_case_round_trips_through_its_non_default_fields(plan):
     assert len(set(planned)) == len(planned)
 
 
-def test_a_ratio_is_the_median_of_the_rounds_ratios():
+def test_ratio_is_the_median_of_the_per_round_ratios():
     row = build_row(
         Case("kv-read"),
         [
@@ -53,7 +53,7 @@ def build_samples(**changes):
     return [{**defaults, **{name: values[number] for name, values in changes.items()}} for number in range(9)]
 
 
-def test_soak_fails_if_its_last_third_exceeds_its_second():
+def test_soak_fails_if_usage_grows_from_the_second_to_the_last_third():
     assert soak.find_regressions(build_samples()) == []
     assert soak.find_regressions(build_samples(anonymous_mib=[40, 50, 60, 70, 70, 70, 70, 71, 70])) == []
     assert soak.find_regressions(build_samples(anonymous_mib=range(60, 105, 5))) == ["anonymous_mib grew from 80 to 95"]
@@ -75,7 +75,7 @@ def test_costs_that_grow_with_the_store_miss_their_targets():
     )
 
 
-def test_a_sample_belongs_to_the_innermost_step():
+def test_profile_sample_is_attributed_to_the_innermost_request_step():
     outer = "run (asyncio/runners.py:118);Listener._ask (strongroom_node/http/server/listener.py:293)"
     pipeline = f"{outer};Gateway._here (strongroom_node/ha/gateway.py:191);Pipeline.handle (strongroom_node/core/pipeline.py:50)"
     read = (

@@ -61,7 +61,7 @@ class TestUnreliableNetwork:
         latest = (await root.read(path)).version
         return [(await root.read(path, version=version))["n"] for version in range(1, latest + 1)]
 
-    async def test_300_writes_create_no_duplicate_version(self, server, root, path):
+    async def test_retries_of_300_writes_create_no_duplicate_version(self, server, root, path):
         acknowledged, unknown = set(), set()
         async with connect_unreliably(server) as client:
             for number in range(300):
@@ -76,7 +76,7 @@ class TestUnreliableNetwork:
         assert unknown & history.keys()
         assert unknown - history.keys()
 
-    async def test_cas_resolves_every_uncertain_write(self, server, root, path):
+    async def test_cas_resolves_every_write_with_an_unknown_outcome(self, server, root, path):
         async with connect_unreliably(server) as client:
             versions = [(await client.write(path, {"n": number}, cas=number)).version for number in range(60)]
         assert versions == list(range(1, 61))
@@ -91,7 +91,7 @@ class TestUnreliableNetwork:
         ([fail(403)], OutcomeUnknown),
     ],
 )
-async def test_an_uncertain_cas_write_is_rejected_only_if_another_write_won(scripted, rest, kind):
+async def test_cas_write_with_an_unknown_outcome_is_rejected_only_if_another_write_won(scripted, rest, kind):
     scripted.script("sys/internal/ui/mounts/kv/a", KV2)
     scripted.script("kv/data/a", DISCONNECT, *rest)
     async with Client(scripted.address) as client:

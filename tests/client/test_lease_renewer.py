@@ -37,7 +37,7 @@ async def test_a_lease_is_renewed_until_the_server_shortens_or_denies_it(scripte
     assert [request.json for request in scripted.requests] == [{"lease_id": "db/1", "increment": 90}] * 4
 
 
-async def test_an_outage_ends_the_lease_only_at_its_expiry(scripted, session, clock, start):
+async def test_lease_stays_in_use_during_an_outage_until_it_expires(scripted, session, clock, start):
     scripted.script(RENEW, fail(503))
     task = start(LeaseRenewer(session, "db/1", 9, is_renewable=True).run())
     for seconds in (6, 0.25, 0.5, 1, 1.25):

@@ -14,7 +14,7 @@ def test_only_a_ttl_of_zero_never_expires(ttl_seconds, expires_at):
 
 @pytest.mark.parametrize("random", [0.0, 1.0])
 @pytest.mark.parametrize("threshold", [0.0, 1.0])
-def test_replacement_is_due_after_the_grant_and_before_the_expiry(random, threshold):
+def test_replacement_is_due_between_issuance_and_expiry(random, threshold):
     assert 10 < Lifetime(10, 100, is_renewable=False).compute_due_time(random, threshold) < 110
 
 
@@ -22,6 +22,6 @@ def test_replacement_is_due_after_the_grant_and_before_the_expiry(random, thresh
     ("ttl_seconds", "renewed_seconds", "is_capped"),
     [(60, 59, False), (60, 58, True), (4, 3, False), (3, 2, True), (2, 2, False), (0, 0, True)],
 )
-def test_renewal_is_capped_if_it_is_shorter_by_more_than_rounding(ttl_seconds, renewed_seconds, is_capped):
+def test_renewal_counts_as_capped_if_its_ttl_shrinks_by_more_than_rounding(ttl_seconds, renewed_seconds, is_capped):
     renewed = Lifetime(0, renewed_seconds, is_renewable=True)
     assert Lifetime(0, ttl_seconds, is_renewable=True).is_capped(renewed) == is_capped

@@ -21,7 +21,7 @@ from strongroom_client.retry import OUTCOME_HEADER, Outcome, classify_response
         (501, "not initialized", "", Outcome.REJECTED),
     ],
 )
-def test_server_error_is_retryable_only_if_it_rules_out_an_effect(status, message, header, outcome):
+def test_server_error_is_retryable_only_if_the_request_cannot_have_taken_effect(status, message, header, outcome):
     body = json.dumps({"errors": [message]}).encode()
     response = Response(status, {OUTCOME_HEADER: header}, body)
     assert classify_response(response) is outcome

@@ -38,14 +38,14 @@ async def client(scripted):
 
 
 @pytest.mark.parametrize("failure", NO_EFFECT.values(), ids=NO_EFFECT)
-async def test_a_write_without_effect_is_retried(scripted, client, failure):
+async def test_write_that_did_not_take_effect_is_retried(scripted, client, failure):
     scripted.script("a", failure, respond())
     await client.request("PUT", "a", {"x": 1})
     assert [request.json for request in scripted.requests] == [{"x": 1}] * 2
 
 
 @pytest.mark.parametrize("failure", UNKNOWN.values(), ids=UNKNOWN)
-async def test_an_uncertain_write_is_not_retried_but_a_read_is(scripted, client, failure):
+async def test_write_with_an_unknown_outcome_is_not_retried_but_a_read_is(scripted, client, failure):
     scripted.script("a", failure, failure, respond())
     with pytest.raises(OutcomeUnknown):
         await client.request("PUT", "a", {"x": 1})
@@ -126,7 +126,7 @@ async def test_forward_passes_headers_and_bodies_through(scripted, client):
     assert request.headers == [("Host", f"127.0.0.1:{scripted.port}"), *headers[:2], ("Content-Length", "2")]
 
 
-async def test_input_that_would_change_the_request_is_not_sent(scripted, client):
+async def test_input_that_would_inject_into_the_request_is_rejected_before_sending(scripted, client):
     with pytest.raises(ContentInvalid, match="must start with a slash"):
         await client.forward("GET", "@127.0.0.1/", [])
     with pytest.raises(ContentInvalid) as failure:

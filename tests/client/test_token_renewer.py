@@ -56,7 +56,7 @@ async def test_a_token_that_cannot_be_renewed_is_replaced_before_it_expires(scri
     assert not clock.delays
 
 
-async def test_an_outage_keeps_the_token_beyond_its_expiry(scripted, renewer, clock, start, errors):
+async def test_token_is_not_discarded_if_it_expires_during_an_outage(scripted, renewer, clock, start, errors):
     scripted.script(RENEW, DISCONNECT, fail(503, "Vault is sealed"))
     start(renewer.run())
     for seconds in (60, 0.25, 0.5, 1, 2, 4, 8, 16, 30, 30):
@@ -94,7 +94,7 @@ async def test_many_requests_with_a_revoked_token_share_one_login(scripted, sess
     assert (len(scripted.sent_to(LOOKUP)), len(scripted.sent_to(LOGIN))) == (1, 2)
 
 
-async def test_tokens_that_are_invalid_at_once_cause_no_busy_loop(scripted, renewer, clock, start):
+async def test_immediately_invalid_tokens_cause_no_busy_loop(scripted, renewer, clock, start):
     scripted.script(LOOKUP, fail(403, "permission denied"))
     start(renewer.run())
     assert not await renewer.check_token(await renewer.get_token())

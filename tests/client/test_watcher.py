@@ -108,7 +108,9 @@ async def test_a_server_without_a_watch_is_polled_until_the_next_login(scripted,
     assert subscription.is_watched
 
 
-async def test_rejected_paths_leave_the_watch_and_a_denied_one_returns_with_backoff(scripted, watcher, clock):
+async def test_rejected_paths_are_dropped_from_the_watch_and_a_denied_one_is_retried_with_backoff(
+    scripted, watcher, clock
+):
     refused = {"denied": "permission denied", "plain": "cannot be watched"}
     scripted.script(WATCH, result({"a": 5}, refused), hang, result({"denied": 7}), hang)
     a, denied, plain = (watcher.watch_path(path) for path in ("a", "denied", "plain"))
@@ -137,7 +139,9 @@ async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
 
 
 @pytest.mark.parametrize(("path", "index"), [("folder/", 5), ("missing", 0)])
-async def test_an_index_that_can_recur_is_not_trusted_after_an_outage(scripted, watcher, clock, path, index):
+async def test_watch_reports_a_change_after_an_outage_if_its_index_is_not_monotonic(
+    scripted, watcher, clock, path, index
+):
     """A poll during the outage may have seen a name that has disappeared again."""
     waiting = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n \r\n"
     scripted.script(WATCH, result({path: index}), DISCONNECT, waiting)

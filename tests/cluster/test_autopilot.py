@@ -165,7 +165,7 @@ def test_failure_tolerance_counts_healthy_voters_beyond_the_quorum() -> None:
 @pytest.mark.parametrize(
     ("last_index", "leader_index", "is_healthy"), [(1, 1001, True), (1, 1002, False), (0, 5, False)]
 )
-def test_node_that_trails_too_far_or_never_acknowledged_is_unhealthy(last_index, leader_index, is_healthy) -> None:
+def test_node_that_lags_too_far_or_never_acknowledged_is_unhealthy(last_index, leader_index, is_healthy) -> None:
     health = assess_health([build_learner("a", last_index=last_index)], {}, CONFIG, leader_index, 0.0)
     assert health["a"].is_healthy is is_healthy
 
@@ -175,7 +175,7 @@ def test_permanent_non_voter_is_never_promoted() -> None:
     assert choose_membership_change(peers, build_health(*peers), CONFIG, 100.0) is None
 
 
-def test_dead_voter_stays_if_only_half_of_the_voters_are_healthy_whatever_the_learners() -> None:
+def test_dead_voter_is_not_removed_if_only_half_of_the_voters_are_healthy_regardless_of_learners() -> None:
     peers = [LEADER, build_voter("a"), build_voter("b", 30), build_voter("c", 61), build_learner("x", may_vote=False)]
     assert choose_membership_change(peers, build_health(*peers), CLEANUP_CONFIG, 0.0) is None
     assert compute_failure_tolerance([LEADER, peers[-1], peers[-1]], build_health(*peers)) == 0

@@ -57,7 +57,7 @@ async def test_checkpoint_is_retried_after_a_full_disk(tmp_path: Path, store, mo
 
 
 @pytest.mark.parametrize("fails", [False, True])
-async def test_syncs_leave_the_event_loop_during_a_checkpoint(tmp_path: Path, store, monkeypatch, fails) -> None:
+async def test_fsyncs_run_off_the_event_loop_during_a_checkpoint(tmp_path: Path, store, monkeypatch, fails) -> None:
     backend, machine, journal = store
     sync_speed = SyncSpeed()
     checkpointer = Checkpointer(tmp_path, backend, journal, machine, sync_speed=sync_speed)

@@ -57,7 +57,7 @@ def test_records_carry_the_index_of_their_change() -> None:
     assert machine.backend.get(b"b") == bytes(7) + b"\x02\x00three"
 
 
-def test_generations_count_commands_that_touch_their_class() -> None:
+def test_generation_counts_the_commands_that_touch_its_key_class() -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"core/mounts/a", b"x"), (b"core/auth/b", b"x"), (b"core/mountsx", b"x")]))
     machine.apply(2, 1, encode_write([(b"core/auth/b", None), (b"sys/policy/acl/p", b"x")]))
@@ -98,7 +98,7 @@ def test_noop_entry_must_follow_the_last_entry(index) -> None:
         *((key, b"keys") for key in (b"core/keyring", b"core/seal-config", b"core/recovery-key", b"core/hsm/a")),
     ],
 )
-def test_deletion_raises_the_generation_of_its_class(key, name) -> None:
+def test_deletion_increments_the_generation_of_its_key_class(key, name) -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"logical/x", b"x"), (key, None)]))
     assert machine.backend.get(b"\x00generation/" + name) == bytes(7) + b"\x01"

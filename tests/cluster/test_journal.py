@@ -270,7 +270,7 @@ def test_record_search_terminates_on_arbitrary_bytes(junk: bytes, index: int) ->
     record.find_durability_proof(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
 
 
-def test_durability_witness_is_found_at_any_offset() -> None:
+def test_record_that_proves_durability_is_found_at_any_offset() -> None:
     junk = b"\x00\x00\x00\x00\x00\x07" * 9
     valid_record = record.encode(300, 2, 299, b"data")
     header = record.RecordHeader(4, 300, 2, 299, crc32(b"data"))

@@ -66,7 +66,7 @@ async def test_proposals_are_applied_in_order(tmp_path: Path) -> None:
     await reopened.close()
 
 
-async def test_a_slow_disk_does_not_stop_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_disk_does_not_block_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = GatedJournal()
     log, failures = create_log(journal)
     monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
@@ -101,7 +101,7 @@ async def test_slow_syncs_move_to_a_thread_and_back(monkeypatch: pytest.MonkeyPa
     await log.close()
 
 
-async def test_close_waits_for_what_is_in_flight(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_close_waits_for_proposals_in_flight(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = GatedJournal()
     log, _ = create_log(journal)
     monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)

@@ -80,7 +80,7 @@ def writer(tmp_path: Path) -> Iterator[Writer]:
     process.close()
 
 
-async def test_read_index_queries_the_writer_unless_it_is_the_only_node(tmp_path: Path, writer: Writer) -> None:
+async def test_read_index_queries_the_core_process_except_on_a_single_node(tmp_path: Path, writer: Writer) -> None:
     writer.do("put 1")
     mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
     await mirror.start()

@@ -18,7 +18,7 @@ def test_ring_counts_all_observations_and_keeps_the_latest() -> None:
     assert ring.get_latest(0) == []
 
 
-def test_an_observation_is_cheap() -> None:
+def test_recording_an_observation_is_fast() -> None:
     ring = ObservationRing()
     best = min(timeit.repeat(lambda: ring.observe(0.5), number=20_000, repeat=5)) / 20_000
     assert best == pytest.approx(0, abs=5e-6)  # 0.15 us on an idle machine

@@ -16,7 +16,7 @@ TERMS = st.lists(st.tuples(st.integers(1, 3), st.lists(TRANSACTIONS, max_size=4)
 
 @pytest.mark.integration
 @given(TERMS, st.integers(0, 3))
-def test_writes_are_reported_only_after_the_term_has_ended(terms, sent_position) -> None:
+def test_writes_of_a_traced_request_are_reported_only_after_its_term_has_ended(terms, sent_position) -> None:
     """Several leaders commit batched transactions of several requests, and the traces must match the log."""
     machine, index, term, number = StateMachine(InmemBackend()), 0, 0, 0
     sent_term = 0  # the term in which the requests are sent; tags of earlier terms belong to other requests
@@ -55,7 +55,7 @@ def test_request_tag_is_not_stored() -> None:
     assert list(signed.backend.open_read_view().items()) == list(plain.backend.open_read_view().items())
 
 
-def test_node_that_skipped_entries_reports_no_result() -> None:
+def test_node_that_skipped_entries_reports_no_trace_result() -> None:
     machine = StateMachine(InmemBackend())
     machine.traces.start_trace("a", 1)
     machine.reload()  # another node's state was installed

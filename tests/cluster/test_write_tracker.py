@@ -18,7 +18,7 @@ def build_failed_write(error):
 
 
 @pytest.mark.parametrize("effect", EFFECTS)
-async def test_request_with_any_effect_is_not_retried_after_a_write_that_it_read_fails(effect):
+async def test_request_with_a_side_effect_is_not_retried_after_a_write_that_it_read_fails(effect):
     writes = RequestWrites(basis=build_failed_write(NotActive("standby")), **effect)
     assert not writes.has_no_effect
     with pytest.raises(CommitUnknown):
@@ -26,7 +26,7 @@ async def test_request_with_any_effect_is_not_retried_after_a_write_that_it_read
 
 
 @pytest.mark.parametrize(("error", "expected"), [(CommitUnknown, NotActive), (LogFull, LogFull)])
-async def test_request_without_an_effect_fails_if_a_write_that_it_read_fails(error, expected):
+async def test_request_without_a_side_effect_fails_if_a_write_that_it_read_fails(error, expected):
     writes = RequestWrites(basis=build_failed_write(error("failed")))
     with pytest.raises(NotActive, match="not committed"):
         writes.record_visible_writes(WriteFuture())
@@ -34,7 +34,7 @@ async def test_request_without_an_effect_fails_if_a_write_that_it_read_fails(err
         await writes.wait_for_seen_writes()
 
 
-async def test_write_with_an_unknown_outcome_stays_an_effect_after_a_later_rejection():
+async def test_write_with_an_unknown_outcome_still_counts_as_a_side_effect_after_a_later_rejection():
     writes = RequestWrites()
     for error, has_no_effect in ((NotActive, True), (CommitUnknown, False), (NotActive, False)):
         future = WriteFuture()

@@ -121,7 +121,7 @@ class TestOpenBao(ImportSuite):
         assert list_paths(report, "problems").keys() == {"secret/data/config", "secret/data/data/config"}
         assert {"secret/guarded", "auth/jwt/cel/role/ci"} <= list_paths(report, "omitted").keys()
 
-    def test_an_imported_control_group_and_deny_rule_hold_against_a_broader_policy(self, source, target, tmp_path):
+    def test_an_imported_control_group_and_deny_rule_override_a_broader_policy(self, source, target, tmp_path):
         factor = 'controlled_capabilities = ["read"]\n identity { group_names = ["ops"]\n approvals = 2 }'
         guarded = f'path "secret/data/x" {{ capabilities = ["read"]\n control_group {{ factor "o" {{ {factor} }} }} }}'
         source.post("sys/policies/acl/guarded", policy=guarded + '\npath "secret/data/y" { capabilities = ["deny"] }')

@@ -78,7 +78,7 @@ async def test_credentials_of_the_first_release_log_in(old):
 
 
 @pytest.mark.parametrize("path", OF_A_CLUSTER)
-def test_records_of_a_cluster(path):
+def test_cluster_records_of_the_first_release_decode(path):
     kind, expected = OF_A_CLUSTER[path]
     found = msgspec.msgpack.decode(RECORDS[path], type=kind)
     assert found

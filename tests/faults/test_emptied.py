@@ -8,7 +8,7 @@ from support.harness.clusters.cluster import running_cluster
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)
-def test_wiped_node_rejoins_under_its_name(tmp_path: Path) -> None:
+def test_wiped_node_rejoins_with_its_node_id(tmp_path: Path) -> None:
     with running_cluster(tmp_path) as cluster:
         leader = cluster.leader()
         emptied, third = cluster.standbys()

@@ -8,7 +8,7 @@ from support.harness.clusters.workers import only_workers, workers
 from support.suites.namespace_suite import check_namespaces
 
 
-def test_namespaces_work_on_every_node_and_survive_the_leader(tmp_path: Path) -> None:
+def test_namespaces_work_on_every_node_and_survive_a_leader_failure(tmp_path: Path) -> None:
     with running_cluster(tmp_path, extra="workers = 1") as cluster:
         first, second = cluster.standbys()
         in_a = {"X-Vault-Namespace": "a"}

@@ -315,7 +315,7 @@ def read_numbered_secrets(node, folder: str) -> dict[int, str]:
     return {int(name): node.get(f"{folder}/{name}")["value"] for name in names}
 
 
-def test_snapshot_under_load_is_a_point_in_time(cluster: KVCluster) -> None:
+def test_snapshot_under_load_is_point_in_time_consistent(cluster: KVCluster) -> None:
     """One writer counts up. Each snapshot holds a prefix of its writes, including all acknowledged before the save."""
     leader = cluster.leader()
     done, stop = [-1], threading.Event()

@@ -15,7 +15,7 @@ TIMEOUT_SECONDS = 1200
 
 @pytest.mark.timeout(TIMEOUT_SECONDS + 60)
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_injected_errors_that_vault_survives_are_survived(scenario):
+def test_injected_cloud_errors_are_tolerated_wherever_vault_tolerates_them(scenario):
     command = [sys.executable, "-m", "support.suites.cloud_faults", scenario]
     result = subprocess.run(
         command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False

@@ -52,7 +52,7 @@ async def revoke_all(node):
 
 
 @pytest.mark.parametrize("role", [{"consul_policies": "readers"}, {"consul_roles": "reading", "local": True}], ids=str)
-async def test_a_token_has_exactly_its_role_s_permissions_until_it_is_revoked(node, consul, role):
+async def test_token_has_exactly_the_permissions_of_its_role_until_it_is_revoked(node, consul, role):
     await node.request("update", "consul/roles/app", ttl=60, **role)
     lease = await node.request("read", "consul/creds/app")
     token = lease.data["token"]
@@ -106,7 +106,7 @@ async def test_an_interrupted_creation_leaves_no_token(node, consul, monkeypatch
     assert list_accessors(consul) == before
 
 
-async def test_a_deleted_token_counts_as_revoked_only_while_the_engine_s_token_works(node, consul, access):
+async def test_a_deleted_token_counts_as_revoked_only_while_the_management_token_works(node, consul, access):
     accessor = (await node.request("read", "consul/creds/app")).data["accessor"]
     await node.request(
         "update", "consul/config/access", "root", {**access, "token": "0f0e0d0c-0b0a-0908-0706-050403020100"}

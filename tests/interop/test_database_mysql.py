@@ -21,7 +21,7 @@ def mariadb() -> Iterator[MySQL]:
         yield server
 
 
-async def test_a_definer_that_cannot_be_dropped_is_locked_out(node, mariadb, limited_admin):
+async def test_login_is_disabled_for_a_view_definer_that_cannot_be_dropped(node, mariadb, limited_admin):
     creation = CREATE + "GRANT CREATE VIEW ON app.* TO '{{name}}'@'%'"
     await node.request("update", "database/roles/app", creation_statements=creation)
     lease = await node.request("read", "database/creds/app")
@@ -36,7 +36,7 @@ async def test_a_definer_that_cannot_be_dropped_is_locked_out(node, mariadb, lim
     assert list_dynamic_users(mariadb) == []
 
 
-async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(node, mariadb, monkeypatch):
+async def test_a_rotation_resumes_although_password_history_forbids_reuse(node, mariadb, monkeypatch):
     fetch_rows(mariadb, "CREATE USER app@'%' IDENTIFIED BY 'first' PASSWORD HISTORY 5")
     await node.request("update", "database/static-roles/static", db_name="my", username="app", rotation_period="1h")
 
@@ -53,7 +53,7 @@ async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(nod
     fetch_rows(mariadb, "DROP USER app@'%'")
 
 
-async def test_a_user_that_requires_tls_manages_users(node, mariadb, limited_admin):
+async def test_root_user_with_require_ssl_can_manage_users(node, mariadb, limited_admin):
     fetch_rows(mariadb, "ALTER USER maker@'%' REQUIRE SSL")
     assert "Error 1045" in str(await node.expect_error("update", "database/config/my"))
     await node.request("update", "database/config/my", connection_url=f"tcp({mariadb.address})/?tls=skip-verify")

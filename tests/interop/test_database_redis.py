@@ -70,7 +70,7 @@ async def test_a_role_without_rules_may_read_only(node, redis):
         await redis.execute("SET", "any", "x", **account)
 
 
-async def test_no_rule_removes_the_password(node, redis):
+async def test_acl_rule_cannot_remove_the_password(node, redis):
     await write_role(node, '["reset", "nopass", "~*", "+get"]')
     account = (await node.request("read", "database/creds/app")).data
     assert await redis.execute("GET", "any", **account) is None
@@ -78,7 +78,7 @@ async def test_no_rule_removes_the_password(node, redis):
         await redis.execute("GET", "any", username=account["username"], password="other")
 
 
-async def test_a_caller_s_name_stays_text_in_a_key_pattern(node, redis):
+async def test_caller_name_is_literal_in_an_acl_key_pattern(node, redis):
     await node.request("update", "database/config/cache", username_template="{{ .DisplayName }}")
     await write_role(node, '["~{{name}}:*", "+get"]')
     await mount_scripted(node, "s")
@@ -104,7 +104,7 @@ async def test_an_invalid_rule_and_an_existing_name_change_nothing(node, redis):
     assert await redis.execute("PING", username="taken", password="own") == "PONG"
 
 
-async def test_a_static_role_keeps_the_user_s_rules_and_creates_no_user(node, redis):
+async def test_a_static_role_keeps_the_users_acl_rules_and_creates_no_user(node, redis):
     role = {"db_name": "cache", "username": "app", "rotation_period": "1h"}
     assert "does not exist" in str(await node.expect_error("update", "database/static-roles/fixed", **role))
     assert await redis.list_added_users() == []
@@ -188,7 +188,7 @@ async def test_a_user_without_acl_save_can_revoke(node, redis):
     assert await redis.list_added_users() == []
 
 
-async def test_a_lease_is_revoked_once_redis_is_back(node, redis):
+async def test_a_lease_is_revoked_once_redis_is_reachable_again(node, redis):
     await node.request("read", "database/creds/app")
     redis.stop()
     error = await node.expect_error("read", "database/creds/app")
@@ -202,7 +202,7 @@ async def test_a_lease_is_revoked_once_redis_is_back(node, redis):
     assert await redis.list_added_users() == []
 
 
-async def test_the_server_s_certificate_is_verified(node, redis):
+async def test_the_server_certificate_is_verified(node, redis):
     other_ca = trustme.CA().cert_pem.bytes().decode()
     assert "not trusted" in str(await node.expect_error("update", "database/config/cache", ca_cert=other_ca))
     assert "not trusted" in str(

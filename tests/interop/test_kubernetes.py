@@ -113,7 +113,7 @@ def test_the_audience_is_checked(either_mount, cluster, namespace):
     assert either_mount.log_in(cluster.create(path, "web", spec={"audiences": ["vault"]})["status"]["token"])[0] == 200
 
 
-def test_without_a_reviewer_the_caller_reviews_its_own_token(either_mount, cluster, namespace):
+def test_client_jwt_is_used_for_the_token_review_without_a_reviewer_jwt(either_mount, cluster, namespace):
     either_mount.write("config", **either_mount.config | {"token_reviewer_jwt": ""})
     jwt = cluster.create_account(namespace, "web")
     assert either_mount.log_in(jwt)[0] == 403
@@ -150,7 +150,7 @@ def test_a_deleted_account_cannot_renew(mount, cluster, namespace):
     assert mount.renew(login) == 403
 
 
-def test_a_namespace_selector_names_the_permission_that_it_lacks(mount, cluster, namespace):
+def test_namespace_selector_error_names_the_missing_permission(mount, cluster, namespace):
     for role, label in (("selected", "yes"), ("other", "no")):
         selector = f'{{"matchLabels": {{"secrets": "{label}"}}}}'
         mount.write(

@@ -59,7 +59,7 @@ async def test_a_missing_permission_is_named_and_leaves_nothing(node, cluster, n
     assert list(list_objects(cluster, namespace)) == ["serviceaccounts/weak"]
 
 
-def test_the_next_active_node_revokes_what_a_killed_one_issued(cluster, namespace, config, tmp_path):
+def test_next_active_node_revokes_the_credentials_that_a_killed_one_issued(cluster, namespace, config, tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as nodes:
         leader, standby = nodes.leader(), nodes.standbys()[0]
         client = hvac.Client(standby.address, nodes.token)

@@ -116,7 +116,9 @@ async def test_a_semisynchronous_primary_without_its_replica_serves_nothing(tmp_
 
 
 @pytest.mark.parametrize("kind", SERVERS)
-async def test_an_idle_semisynchronous_primary_proves_every_read(tmp_path, kind, monkeypatch):
+async def test_read_is_rejected_once_an_idle_primary_turns_semisynchronous_without_a_replica(
+    tmp_path, kind, monkeypatch
+):
     monkeypatch.setattr("strongroom_cluster.mysql.connection.PROFILE_SECONDS_MAX", 0)
     with running_semisync_pair(kind) as (primary, replica, prefix):
         nodes = DatabaseHarness(tmp_path, primary.url)

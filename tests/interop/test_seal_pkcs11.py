@@ -58,7 +58,7 @@ class TestPKCS11(SealSuite):
         return rotate_key
 
 
-async def test_the_key_s_type_selects_the_mechanism_and_an_id_selects_the_key(hsm):
+async def test_the_key_type_selects_the_mechanism_and_an_id_selects_the_key(hsm):
     slot = pkcs11.lib(hsm.library).get_token(token_label="seal").slot.slot_id
     for number, mechanism in enumerate(("aes", "OAEP"), 1):
         hsm.add_key(mechanism, id=bytes([number]))
@@ -83,7 +83,7 @@ async def test_a_rejected_pin_is_not_sent_again(hsm):
     assert "other-pin" not in reason + repr(seal)
 
 
-async def test_the_seal_recovers_when_the_token_returns(hsm):
+async def test_the_seal_recovers_when_the_pkcs11_token_is_available_again(hsm):
     seal = hsm.create_seal(key_label=hsm.add_key())
     blob = await seal.wrap(KEY)
     (token,) = (hsm.home / "tokens").iterdir()

@@ -27,7 +27,7 @@ def visit_all(tab: Tab):
         yield route
 
 
-def test_no_page_leaves_a_secret_or_the_token_behind(open_tab, api, server):
+def test_no_page_retains_a_secret_or_the_token(open_tab, api, server):
     token = api.write("auth/token/create")["auth"]["client_token"]
     tab = open_tab()
     urls = []

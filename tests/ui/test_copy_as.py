@@ -45,7 +45,7 @@ def test_the_commands_return_what_the_page_shows(tab, api, run, route):
     assert READS[route] in run(curl, token)
 
 
-def test_a_form_becomes_a_command_with_what_was_typed(tab, api, run):
+def test_form_is_copied_as_a_command_with_the_entered_values(tab, api, run):
     tab.go("pki/issue/web")
     tab.fill("Common name", "typed.example.com")
     tab.fill("TTL", "90m")
@@ -68,7 +68,7 @@ def test_a_secret_is_left_out_and_read_from_standard_input(tab, api, run):
     assert api.read(f"{mount}/data/it's%20here")["data"] == {"password": "<password>"}
 
 
-def test_the_editors_of_policies_and_mounts_become_commands(tab, api, run):
+def test_policy_and_mount_editors_are_copied_as_commands(tab, api, run):
     name, text = unique("copied"), '# it\'s $HOME\npath "a" { capabilities = ["read"] }'
     tab.go("sys/mounts?type=transit")
     tab.fill("Path", name)

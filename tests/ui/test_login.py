@@ -34,7 +34,7 @@ def is_valid(api, token):
     return API(api.address, token).send("GET", "auth/token/lookup-self")[0] == 200
 
 
-def test_the_login_is_small_and_accepts_a_token(open_tab, api):
+def test_login_page_is_small_and_accepts_a_token(open_tab, api):
     tab = open_tab()
     responses = []
     tab.page.on("response", lambda response: responses.append(response))  # noqa: PLW0108 -- Playwright cannot wrap a builtin
@@ -79,7 +79,7 @@ def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
     assert (first.page.evaluate(READ_TOKEN), is_valid(api, token)) == ("", False)
 
 
-def test_a_revoked_token_returns_to_the_login(tab, api):
+def test_revoked_token_redirects_to_the_login_page(tab, api):
     token = api.create_token('path "secret/*" { capabilities = ["list"] }')
     tab.switch_token(token)
     api.write("auth/token/revoke", token=token)

@@ -56,7 +56,7 @@ def test_an_entity_is_suggested_by_its_username(tab, api):
     expect(tab.page.locator("#aliases option", has_text=name)).to_have_js_property("value", entity)
 
 
-def test_the_keyboard_searches_refines_and_opens_a_secret(tab, api):
+def test_secret_can_be_searched_filtered_and_opened_by_keyboard(tab, api):
     mount, word = api.mount("kv"), unique("needle")
     api.write_many([f"{mount}/{word}/{name}" for name in ["%3Cb%3E(x", *range(104)]], a="1")
     tab.go("")

@@ -24,7 +24,7 @@ def tab_to(tab, name, key="Tab"):
     pytest.fail(f"the keyboard does not reach {name}")
 
 
-def test_the_keyboard_alone_finds_reveals_compares_restores_and_logs_out(open_tab, api):
+def test_search_reveal_compare_restore_and_logout_work_by_keyboard_alone(open_tab, api):
     name = unique("keyboard")
     path = f"{api.mount('kv-v2')}/data/{name}"
     for value in ("old-value", "new-value"):
@@ -66,7 +66,7 @@ def test_the_keyboard_alone_finds_reveals_compares_restores_and_logs_out(open_ta
 
 
 @pytest.mark.parametrize("kind", ["kv-v1", "kv-v2"])
-def test_names_and_values_stay_text_and_a_new_secret_overwrites_nothing(tab, api, kind):
+def test_names_and_values_are_not_rendered_as_html_and_a_new_secret_overwrites_nothing(tab, api, kind):
     mount = api.mount(kind)
     tab.allow("status of 400")
     for _ in range(2):

@@ -139,7 +139,7 @@ def test_the_shortcut_writes_nothing_from_another_page_or_from_a_form(tab, api):
 
 
 @pytest.mark.parametrize("name", limit_cases((name for name in CHANGES if CHANGES[name].concurrent), 2))
-def test_undo_is_refused_after_a_concurrent_change(tab, api, name):
+def test_undo_is_rejected_after_a_concurrent_change(tab, api, name):
     path, read, _ = apply_change(tab, api, CHANGES[name])
     api.write(path, **CHANGES[name].concurrent)
     theirs = read()

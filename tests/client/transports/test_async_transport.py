@@ -155,7 +155,7 @@ async def test_an_idle_connection_that_the_server_closed_is_not_used_for_a_write
     assert scripted.accepted == 2
 
 
-async def test_a_cancelled_request_does_not_leave_its_response_to_the_next(scripted, session, start):
+async def test_a_cancelled_request_does_not_leak_its_response_to_the_next_request(scripted, session, start):
     scripted.script("a", hang, respond(body={"n": 2}))
     task = start(session.request("GET", "a"))
     await wait_until(lambda: scripted.requests)

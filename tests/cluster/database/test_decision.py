@@ -17,7 +17,7 @@ from strongroom_cluster.database.decision import (
 HELD_ROW = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=0.5, is_connected=True, last_index=9)
 
 
-def test_leadership_is_not_free_while_the_lease_is_renewed():
+def test_leadership_cannot_be_acquired_while_the_lease_is_renewed():
     assert not is_leadership_free(HELD_ROW, 0.0)
 
 
@@ -32,7 +32,7 @@ def test_disconnected_leader_has_a_grace_period_to_reconnect():
     assert is_leadership_free(disconnected, RECONNECT_GRACE_SECONDS)
 
 
-def test_released_leadership_is_free():
+def test_released_leadership_can_be_acquired():
     assert is_leadership_free(dataclasses.replace(HELD_ROW, holder="", is_connected=False), 0.0)
 
 
@@ -58,6 +58,6 @@ def test_local_copy_matches_only_if_its_last_entry_is_in_the_database(local_term
         assert "empty /vault/data" in reason
 
 
-def test_copy_of_another_database_is_reported_as_diverged():
+def test_local_copy_of_another_database_is_reported_as_diverged():
     assert "different database" in describe_divergence(CopyPosition(3, 1, "h"), LogExtent("g", 9, 1), "/d")
     assert not describe_divergence(CopyPosition(0, 0, ""), LogExtent("g", 9, None), "/d")

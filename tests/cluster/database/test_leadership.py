@@ -72,7 +72,7 @@ async def test_outcome_of_an_interrupted_append_is_unknown_only_if_the_entry_is_
 
 
 @pytest.mark.parametrize("entry", [None, EntryStatus(None, False)], ids=["rejected", "interrupted"])
-async def test_append_after_a_takeover_fails_and_ends_the_leadership(entry):
+async def test_append_after_a_leader_change_fails_and_the_old_leader_steps_down(entry):
     database = FakeDatabase(entry)
     lease = await acquire_lease(database)
     database.term += 1
@@ -80,7 +80,7 @@ async def test_append_after_a_takeover_fails_and_ends_the_leadership(entry):
     assert (lease.term, lease.since) == (0, 0)
 
 
-async def test_renewal_after_a_takeover_ends_the_leadership():
+async def test_lease_renewal_after_a_leader_change_makes_the_old_leader_step_down():
     database = FakeDatabase()
     lease = await acquire_lease(database)
     database.term += 1

@@ -61,19 +61,19 @@ def create_log(database, lease):
 
 
 @pytest.mark.parametrize(("term", "index"), [(6, None), (7, 5), (8, 5), (9, None)])
-async def test_leadership_is_proved_only_by_a_row_with_one_of_its_own_terms(term, index):
+async def test_leadership_is_confirmed_only_by_a_row_with_one_of_its_own_terms(term, index):
     log = create_log(FakeDatabase(term), SimpleNamespace(since=7, term=8))
     assert await log._verify_leadership() == index
 
 
-async def test_leadership_is_not_proved_if_it_is_lost_and_regained_during_the_query():
+async def test_leadership_is_not_confirmed_if_it_is_lost_and_regained_during_the_query():
     database, lease = FakeDatabase(8), SimpleNamespace(since=7, term=7)
     database.on_query = lambda: vars(lease).update(since=9, term=9)
     assert await create_log(database, lease)._verify_leadership() is None
 
 
 @pytest.mark.parametrize(("is_applied", "since", "index"), [(True, 7, 5), (False, 7, None), (True, 9, None)])
-async def test_leadership_is_proved_only_if_it_lasts_until_the_last_entry_is_applied(is_applied, since, index):
+async def test_leadership_is_confirmed_only_if_it_lasts_until_the_last_entry_is_applied(is_applied, since, index):
     lease = SimpleNamespace(since=7, term=7)
     log = create_log(FakeDatabase(last_index=6), lease)
 

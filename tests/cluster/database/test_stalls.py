@@ -19,12 +19,12 @@ EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_c
         (StallNotice(), 4.0),
     ],
 )
-def test_only_a_fresh_notice_of_the_holder_extends_the_lease(notice, silence_seconds):
+def test_only_a_recent_stall_notice_from_the_leader_extends_its_lease(notice, silence_seconds):
     assert extend_lease_for_stall(EXPIRED, notice, 100.0).silence_seconds == silence_seconds
 
 
 @pytest.mark.integration
-async def test_standby_takes_over_an_expired_lease_only_when_notices_stop(harness, monkeypatch):
+async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(harness, monkeypatch):
     monkeypatch.setattr("strongroom_cluster.database.decision.NOTICE_TTL_SECONDS", 3600)
     await harness.start("a")
     leader = await harness.leader()

@@ -212,7 +212,7 @@ async def test_leader_tracks_the_log_size(harness: DatabaseHarness):
     assert other.log.log_bytes == 0
 
 
-async def test_copy_without_its_state_file_is_reloaded(harness: DatabaseHarness):
+async def test_local_copy_without_its_state_file_is_reloaded(harness: DatabaseHarness):
     """This happens when an operator copies only a part of the data directory."""
     store = await harness.start("a")
     index = await (await harness.leader()).log.propose(write("k", b"v"))

@@ -168,7 +168,7 @@ async def test_request_to_an_unreachable_node_is_rejected(active: ActiveNode, st
         await standby.forward("n1", address, {}, b"", 5)
 
 
-async def test_request_to_a_silent_server_is_rejected_after_the_connect_timeout() -> None:
+async def test_request_to_an_unresponsive_server_is_rejected_after_the_connect_timeout() -> None:
     async def never_respond(reader, writer) -> None:
         await reader.read()
 

@@ -32,7 +32,7 @@ OLD_SEMISYNC = {"rpl_semi_sync_master_enabled": "ON", "rpl_semi_sync_master_time
         (GROUP, True, True),
     ],
 )
-def test_a_safe_server_has_no_risks(changes, are_reads_durable, is_synchronous):
+def test_safely_configured_server_gets_no_durability_warning(changes, are_reads_durable, is_synchronous):
     assert (SAFE | changes).keys() <= set(VARIABLES)
     profile = assess_server(SAFE | changes)
     assert (profile.risks, profile.are_reads_durable, profile.is_synchronous) == ((), are_reads_durable, is_synchronous)

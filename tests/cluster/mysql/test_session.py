@@ -46,7 +46,7 @@ def count_lock_waits(server) -> int:
 
 
 @pytest.mark.parametrize("count", [1, 3])
-async def test_takeover_waits_for_an_append_in_flight(harness, database_server, sessions, count):
+async def test_new_leader_waits_for_an_append_in_flight(harness, database_server, sessions, count):
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
     await old.renew(term)
@@ -78,7 +78,7 @@ async def test_former_leader_cannot_modify_the_tables(sessions):
     assert await new.delete_orphaned_parts(new_term, [2])
 
 
-async def test_leadership_is_free_once_the_session_of_its_term_closes(sessions, monkeypatch):
+async def test_leadership_can_be_acquired_once_the_session_of_its_term_closes(sessions, monkeypatch):
     monkeypatch.setattr(session_module, "LEASE_SECONDS", 3600)
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
@@ -209,7 +209,7 @@ async def test_raise_term_skips_a_term_whose_lock_is_held(sessions, monkeypatch)
 
 
 @pytest.mark.parametrize("code", [1105, 3169, 9001])
-async def test_proxy_or_kill_error_does_not_prove_a_rollback(sessions, code):
+async def test_proxy_or_connection_killed_error_counts_as_unreachable_and_not_as_a_rollback(sessions, code):
     with pytest.raises(DatabaseUnreachable, match=f"error {code}"):
         await sessions[0]._execute(f"SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}")
     assert not sessions[0].is_open

@@ -290,7 +290,7 @@ def build_peer_statuses(*silences: float) -> list[PeerStatus]:
         ((6.0, 0.1, 30.0, 30.0), "no quorum without it"),
     ],
 )
-def test_wiped_node_replaces_its_voter_only_if_that_is_silent_and_a_quorum_remains(
+def test_wiped_node_replaces_its_old_voter_only_if_that_is_unresponsive_and_a_quorum_remains(
     silences: tuple[float, ...], reason: str
 ) -> None:
     peers = build_peer_statuses(*silences)

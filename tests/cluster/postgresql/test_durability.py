@@ -7,7 +7,7 @@ from strongroom_cluster.postgresql.durability import list_durability_risks
     ("names", "hosts"),
     [("", 1), ("a", 2), ("germany", 2), ("FIRST 2 (a, b)", 3), ("ANY 2 (a,b)", 3), ("2(a,b)", 3), ('"a, b"', 2)],
 )
-def test_no_risk_is_reported_if_every_standby_confirms(names, hosts):
+def test_no_risk_is_reported_if_every_standby_is_synchronous(names, hosts):
     assert list_durability_risks("on", names, hosts) == []
 
 
@@ -23,7 +23,7 @@ def test_no_risk_is_reported_if_every_standby_confirms(names, hosts):
         ("", "no synchronous standby"),
     ],
 )
-def test_a_primary_that_can_commit_without_the_promoted_standby_is_a_risk(names, cause):
+def test_risk_is_reported_if_the_primary_can_commit_without_a_promotable_standby(names, cause):
     (risk,) = list_durability_risks("on", names, 2)
     assert cause in risk
     assert "lost unless it is stopped" in risk

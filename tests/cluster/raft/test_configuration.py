@@ -28,7 +28,9 @@ def start_simulation(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
 
 
 @pytest.mark.parametrize(("nodes", "needed"), [(2, 1), (3, 2), (4, 2), (5, 3)])
-def test_node_is_excluded_once_a_majority_of_other_voters_sends_not_member(nodes: int, needed: int) -> None:
+def test_node_considers_itself_removed_once_a_majority_of_other_voters_reports_it_as_a_non_member(
+    nodes: int, needed: int
+) -> None:
     world, leader, others = start_simulation(nodes)
     node = others[0]
     world._cut = {(a, b) for a in world.nodes for b in world.nodes}
@@ -48,7 +50,7 @@ def test_node_is_excluded_once_a_majority_of_other_voters_sends_not_member(nodes
     assert not node.configuration.is_excluded
 
 
-def test_message_from_a_voter_retracts_only_its_own_not_member_report() -> None:
+def test_message_from_a_voter_retracts_only_its_own_non_membership_report() -> None:
     world, _, others = start_simulation(5)
     node = others[0]
     world._cut = {(a, b) for a in world.nodes for b in world.nodes}
@@ -66,7 +68,7 @@ def test_message_from_a_voter_retracts_only_its_own_not_member_report() -> None:
     assert not node.configuration.is_excluded  # rejoining clears all reports
 
 
-def test_new_learner_is_not_excluded_by_one_lagging_voter() -> None:
+def test_new_learner_does_not_consider_itself_removed_because_of_one_lagging_voter() -> None:
     world, leader, others = start_simulation(3)
     results: list[int | None] = []
     leader.change_members(leader.configuration.members.with_learner("n9", "h:9"), results.append)
@@ -78,7 +80,7 @@ def test_new_learner_is_not_excluded_by_one_lagging_voter() -> None:
 
 
 @pytest.mark.integration
-async def test_node_removed_while_down_reports_its_exclusion(cluster):
+async def test_node_removed_while_down_detects_its_removal(cluster):
     leader = await start_cluster(cluster)
     await fill(leader, 3)
     name = next(name for name, store in cluster.stores.items() if store is not leader)
@@ -98,7 +100,7 @@ async def test_node_removed_while_down_reports_its_exclusion(cluster):
     assert [type(failure) for failure in cluster.failures] == [ConnectionAbortedError]  # the one that was killed
 
 
-def test_not_member_report_of_a_learner_does_not_count():
+def test_non_membership_report_of_a_learner_does_not_count():
     paused = PausedCluster(2, learners=1)
     node = paused.followers[0]
     node.receive(paused.learners[0].name, wire.NotMember())

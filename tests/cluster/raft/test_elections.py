@@ -111,7 +111,7 @@ def test_pre_vote_needs_a_newer_term_and_an_up_to_date_log(term_step, index_step
     assert paused.take_sent(messages.PreVote) == [messages.PreVote(term + term_step, term, is_granted)]
 
 
-def test_pre_vote_is_denied_by_the_leader_and_by_a_node_that_hears_it() -> None:
+def test_pre_vote_is_denied_by_the_leader_and_by_a_node_in_contact_with_the_leader() -> None:
     paused = PausedCluster()
     voter, candidate = paused.followers
     request = messages.PreVoteRequest(paused.term + 1, paused.index, paused.term)

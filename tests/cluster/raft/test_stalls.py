@@ -67,7 +67,7 @@ def test_leader_steps_down_at_once_after_a_stall_that_was_too_long():
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize(("fault", "seconds"), [("killed", 0.3), ("paused", 0.8), ("partitioned", 0.8)])
-def test_failed_leader_is_replaced_without_waiting_for_its_stall(fault, seconds, seed):
+def test_failed_leader_is_replaced_without_waiting_for_the_stall_tolerance(fault, seconds, seed):
     world, leader_node, followers = start_cluster(seed=seed)
     leader_node.stall(STALL_SECONDS_MAX, is_paused=fault == "paused")
     if fault != "paused":
@@ -82,7 +82,7 @@ def test_failed_leader_is_replaced_without_waiting_for_its_stall(fault, seconds,
     assert measure_failover(world, followers) < seconds
 
 
-def test_notices_confirm_no_read_and_commit_no_entry():
+def test_stall_notices_confirm_no_read_and_commit_no_entry():
     world, leader_node, followers = start_cluster()
     for node in followers:
         node.stall(3)
@@ -118,7 +118,7 @@ def test_former_leader_that_stalls_does_not_delay_the_election():
 
 
 @pytest.mark.parametrize("sender", ["leader of an earlier term", "follower"])
-def test_only_the_current_leaders_notice_postpones_an_election(sender):
+def test_only_a_stall_notice_of_the_current_leader_postpones_an_election(sender):
     _, leader_node, (follower, other) = start_cluster()
     deadline, term = follower.core.raft.election_deadline, follower.core.raft.term
     follower.core.stalls.on_notice(*((other.name, term) if sender == "follower" else (leader_node.name, term - 1)))

@@ -249,7 +249,7 @@ async def test_non_member_is_rejected(server) -> None:
 
 
 @pytest.mark.integration
-async def test_non_member_receives_not_member_and_backs_off(server) -> None:
+async def test_non_member_receives_a_not_member_message_and_backs_off(server) -> None:
     server_transport, recorder = server
     other, other_recorder = create_transport("n7", n1=f"127.0.0.1:{server_transport.port}"), EventRecorder()
     other.listen(other_recorder)
@@ -406,7 +406,7 @@ async def test_handshakes_from_one_address_cannot_block_members(server, monkeypa
         writer.transport.abort()
 
 
-async def test_non_member_receives_not_member_before_it_sends_a_greeting(server) -> None:
+async def test_non_member_receives_a_not_member_message_before_it_sends_a_greeting(server) -> None:
     server_transport, recorder = server
     received = await send_raw(server_transport, create_client_context("n7"), b"")
     assert received == build_frame(GREETING) + build_frame(wire.encode(wire.NotMember()))

@@ -46,16 +46,16 @@ def find_in_source(pattern):
 
 
 @pytest.mark.parametrize("name", sorted(LOCAL | SHARED))
-def test_a_record_is_local_or_shared_as_listed(name):
+def test_storage_key_is_classified_as_site_local_or_replicated(name):
     assert is_shared_key(b"core/" + name.encode()) == (name in SHARED)
 
 
-def test_no_local_prefix_is_unlisted():
+def test_every_site_local_prefix_is_covered_by_the_expected_list():
     assert {prefix.decode().removeprefix("core/") for prefix in LOCAL_PREFIXES} <= LOCAL
 
 
 @pytest.mark.integration
-def test_the_source_names_no_key_below_core_that_is_not_classified():
+def test_every_core_key_in_the_source_is_classified_as_local_or_replicated():
     names = {name for _, name in find_in_source(r'"core/([^"]+)"') if f"core/{name}" not in MIXED_VIEWS}
     names |= {f"config/{name}" for _, name in find_in_source(r'settings\.(?:read|write|set)[(,] ?"([\w-]+)"')}
     assert names - LOCAL - SHARED - NEVER_STORED == set()

@@ -21,7 +21,7 @@ timelines = st.builds(Timeline, st.integers(1, 3), st.builds(Position, st.sample
 
 
 @given(timelines, timelines)
-def test_exactly_one_of_two_different_timelines_wins(one, other):
+def test_exactly_one_of_two_different_timelines_supersedes_the_other(one, other):
     assert one.supersedes(other) + other.supersedes(one) == (one != other)
 
 
@@ -44,7 +44,7 @@ def test_a_position_identifies_the_last_write_however_the_entries_were_shipped(c
         assert not position.matches(entry._replace(command=b"other"))
 
 
-def test_only_an_exact_promotion_from_the_latest_timeline_is_a_switchover():
+def test_only_a_lossless_promotion_from_the_latest_timeline_is_a_switchover():
     assert is_switchover([FIRST], [FIRST, PLANNED])
     assert not is_switchover([FIRST], [FIRST, FORCED])
     assert not is_switchover([FIRST, Timeline(2, Position("a", 41), Position("a", 41))], [FIRST, PLANNED])
@@ -58,7 +58,7 @@ def test_a_site_loses_everything_after_its_earliest_abandoned_entry():
     assert find_surviving_position("c", [FIRST], [FIRST, FORCED]) is None
 
 
-def test_an_index_of_another_site_is_present_unless_it_was_lost_or_is_not_applied_yet():
+def test_index_of_another_site_counts_as_applied_unless_it_was_lost_or_is_pending():
     history, applied = [FIRST, FORCED, Timeline(3, Position("a", 90), Position("b", 80))], Position("a", 95)
     assert [index for index in (1, 40, 41, 90, 91, 95, 96) if has_write(history, applied, "a", index)] == [
         1,
@@ -70,7 +70,7 @@ def test_an_index_of_another_site_is_present_unless_it_was_lost_or_is_not_applie
     assert not has_write(history, applied, "c", 1)
 
 
-def test_higher_number_wins_before_the_lower_cluster_id():
+def test_timelines_are_ranked_by_number_and_then_by_lower_cluster_id():
     assert Timeline(2, Position("b")).supersedes(Timeline(1, Position("a")))
     assert Timeline(2, Position("a")).supersedes(Timeline(2, Position("b")))
 

@@ -10,10 +10,10 @@ from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS, compute_che
     ("silence_seconds", "expected"),
     [(BEAT_INTERVAL_SECONDS, False), (0.1, True), (5 + BEAT_INTERVAL_SECONDS, True), (5.2, False), (30, False)],
 )
-def test_stall_is_tolerated_from_two_missed_beats_to_five_seconds(silence_seconds, expected):
+def test_stall_is_tolerated_from_two_missed_heartbeats_to_five_seconds(silence_seconds, expected):
     assert is_tolerated_stall(silence_seconds) is expected
 
 
 @given(st.floats(0, 60))
-def test_reporter_checks_again_well_within_an_election_timeout(silence_seconds):
+def test_stall_reporter_check_interval_is_at_most_half_an_election_timeout(silence_seconds):
     assert 0 < compute_check_delay(silence_seconds) <= RaftTimings().election_seconds_min / 2

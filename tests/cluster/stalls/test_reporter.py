@@ -82,7 +82,7 @@ async def test_stall_that_holds_the_interpreter_lock_is_reported(pair):
 
 
 @pytest.mark.parametrize("reason", ["no role", "silent sender", "silent receiver"])
-async def test_no_notice_arrives_without_a_role_or_in_a_silence_drill(pair, reason):
+async def test_no_stall_notice_arrives_without_a_stall_term_or_during_a_silence_drill(pair, reason):
     sender, receiver = pair
     if reason == "no role":
         sender.stall_term = 0

@@ -122,14 +122,14 @@ def test_standby_forwards_help_and_openapi_and_runs_no_plugin(cluster):
     cluster.wait_for_no_process(*cluster.standbys())
 
 
-def test_killed_plugin_loses_nothing(cluster):
+def test_killing_the_plugin_loses_no_data(cluster):
     with checking_acknowledged_leases(cluster, "plugin"):
         pid = cluster.call("GET", "engine/process").data["pid"]
         os.kill(pid, signal.SIGKILL)
     assert pid not in cluster.list_processes(cluster.leader())
 
 
-def test_killed_leader_loses_nothing_and_leaves_no_process(cluster):
+def test_killing_the_leader_loses_no_data_and_leaves_no_plugin_process(cluster):
     with checking_acknowledged_leases(cluster, "leader"):
         leader = cluster.leader()
         assert cluster.list_processes(leader)
@@ -139,7 +139,7 @@ def test_killed_leader_loses_nothing_and_leaves_no_process(cluster):
         cluster.unseal(leader)
 
 
-def test_sealed_leader_loses_nothing_and_leaves_no_process(cluster):
+def test_sealing_the_leader_loses_no_data_and_leaves_no_plugin_process(cluster):
     with checking_acknowledged_leases(cluster, "seal"):
         leader = cluster.leader()
         cluster.root(leader, "POST", "sys/seal")

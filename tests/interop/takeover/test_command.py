@@ -61,7 +61,7 @@ def test_plan_names_an_unsupported_mount(successor, old_secret, unsupported_moun
     assert list(successor.list_omitted("command")) == ["command-scheduler/"]
 
 
-def test_plan_omits_nothing_that_is_supported(successor, old_secret):
+def test_takeover_plan_omits_no_supported_item(successor, old_secret):
     omitted = successor.list_omitted("")
     assert {path: reason for path, reason in omitted.items() if path not in UNSUPPORTED_PATHS} == {}
 

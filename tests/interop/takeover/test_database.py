@@ -172,7 +172,7 @@ def overdue(source):
     return state
 
 
-def test_hold_changes_no_user_and_no_password(server, overdue):
+def test_no_user_or_password_changes_during_the_takeover_hold(server, overdue):
     if server.is_reference:
         pytest.skip("Vault has no hold")
     on_hold = overdue.on_hold.result()

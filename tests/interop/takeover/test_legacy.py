@@ -89,7 +89,7 @@ def test_old_tokens_keep_their_limits_and_cubbyholes(server, old_tokens):
         assert server.with_token(old_tokens[kind]).get("cubbyhole/note") == {"kind": kind}
 
 
-def test_old_child_ends_with_its_parent_and_old_response_unwraps_once(server, old_tokens):
+def test_old_child_token_is_revoked_with_its_parent_and_old_response_unwraps_once(server, old_tokens):
     assert is_authorized(server, old_tokens["child"])
     server.post("auth/token/revoke", token=old_tokens["parent"])
     assert not is_authorized(server, old_tokens["child"])
@@ -284,5 +284,5 @@ def reads_after_upgrade(source):
 
 @pytest.mark.usefixtures("old_tokens", "old_logins", "old_certificates", "old_ssh", "old_transit", "old_database")
 @pytest.mark.parametrize("path", READ_PATHS)
-def test_old_record_reads_as_it_did_after_the_upgrade(server, reads_after_upgrade, path):
+def test_legacy_record_reads_as_it_did_in_the_upgraded_vault(server, reads_after_upgrade, path):
     assert_same_reads(server, {path: reads_after_upgrade[path]})

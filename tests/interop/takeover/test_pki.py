@@ -288,7 +288,7 @@ def acme(source):
     return SimpleNamespace(names=names, clients=clients, bindings=bindings, certificate=certificate, reads=reads)
 
 
-def test_old_acme_accounts_order(server, acme):
+def test_old_acme_accounts_can_place_orders(server, acme):
     assert_identical_reads(server, acme.reads)
     for name in ("owner", "idle"):
         assert (
@@ -312,7 +312,7 @@ def test_only_the_account_that_ordered_a_certificate_revokes_it(server, acme):
     assert post(acme.clients["owner"], "revoke-cert", payload)[0] == 200
 
 
-def test_unused_eab_admits_an_account_and_a_used_one_does_not(server, acme):
+def test_unused_eab_key_registers_an_account_and_a_used_one_does_not(server, acme):
     client = acme.clients["new"]
     assert asyncio.run(client.register(externalAccountBinding=client.bind(acme.bindings["new"])))[0] == 201
     client = Client(client.mounted, client.base)

@@ -61,7 +61,9 @@ def moto():
         yield moto
 
 
-def test_consul_with_tls_and_shamir_becomes_postgresql_with_a_static_seal(consul, postgres, start_source, tmp_path):
+def test_consul_with_tls_and_shamir_is_converted_to_postgresql_with_a_static_seal(
+    consul, postgres, start_source, tmp_path
+):
     (tmp_path / "ca.pem").write_text(consul.ca_pem)
     tls = f'address = "127.0.0.1:{consul.tls_port}"\nscheme = "https"\ntls_ca_file = "{tmp_path}/ca.pem"'
     source = start_source(storage=f'storage "consul" {{\n{tls}\ntoken = "{ADMIN_TOKEN}"\npath = "/old/vault"\n}}')
@@ -69,7 +71,7 @@ def test_consul_with_tls_and_shamir_becomes_postgresql_with_a_static_seal(consul
     assert_carried(source.take_over(storage, STATIC_SEAL), "static", "postgresql")
 
 
-def test_mysql_with_awskms_becomes_file_with_shamir(mariadb, moto, start_source, tmp_path):
+def test_mysql_with_awskms_is_converted_to_file_storage_with_shamir(mariadb, moto, start_source, tmp_path):
     url = urlsplit(mariadb.url)
     login = f'username = "{url.username}"\npassword = "{url.password}"\nplaintext_connection_allowed = "true"'
     moto.make_key("alias/old")
@@ -81,7 +83,7 @@ def test_mysql_with_awskms_becomes_file_with_shamir(mariadb, moto, start_source,
     assert_carried(source.take_over(f'storage "file" {{ path = "{tmp_path}/new" }}', ""), "shamir", "file")
 
 
-def test_snapshot_with_awskms_becomes_mysql_with_the_same_seal(mariadb, moto, start_source, tmp_path):
+def test_snapshot_with_awskms_is_converted_to_mysql_with_the_same_seal(mariadb, moto, start_source, tmp_path):
     source = start_source(seal=format_aws_seal(moto, moto.make_key()))
     storage = "storage " + format_stanza(mariadb.url, "from_raft", path=str(tmp_path / "new"))
     assert_carried(source.take_over(storage), "awskms", "mysql")
@@ -95,7 +97,7 @@ def test_shares_of_a_completed_rekey_and_seal_migration_are_carried(moto, start_
     assert_carried(source.take_over(seal=""), "shamir", "raft")
 
 
-def test_consul_listing_is_divided_without_losing_a_key(consul, monkeypatch):
+def test_consul_listing_is_split_without_losing_a_key(consul, monkeypatch):
     names = ["a", "a/", "a/b", "ab", "a.b", ".a", "ü", "%2F?", "core/keyring", "corex", *(f"d/{n}" for n in range(120))]
     names += [f"e/{number}/x" for number in range(5)]
     operations = [

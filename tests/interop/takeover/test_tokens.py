@@ -190,7 +190,7 @@ def test_revoked_used_up_and_expired_tokens_fail(server, token_trees):
     assert retry(lambda: not any(is_valid(server, token) for token in token_trees["dead"]))
 
 
-def test_revoking_a_parent_ends_old_and_new_children_batch_tokens_and_leases(server, token_trees):
+def test_revoking_a_parent_revokes_old_and_new_children_batch_tokens_and_leases(server, token_trees):
     parent, leases = token_trees["parent"], token_trees["leases"]
     descendants = [*token_trees["descendants"], create_token(server.with_token(parent))]
     assert all(is_valid(server, token) for token in descendants)

@@ -29,7 +29,7 @@ def test_every_method_of_the_configuration_can_be_built(method):
     assert callable(build_login_method(MethodConfig(type=method, mount_path="auth/x", settings=settings)).log_in)
 
 
-async def test_a_password_file_is_removed_and_remembered(app):
+async def test_password_file_is_removed_and_its_content_is_cached(app):
     app.write(f"sys/auth/{app.name}-2", type="userpass")
     app.write(f"auth/{app.name}-2/users/ann", password="MARKED", token_ttl=600, token_max_ttl=600)
     (app.directory / "password").write_bytes(b"MARKED\r\n")

@@ -150,7 +150,7 @@ async def test_certificate_is_not_reused_without_its_destination_and_a_trusted_r
 
 
 @pytest.mark.parametrize("obstacle", ["directory", "link to a device", "link to itself"])
-async def test_certificate_is_written_even_if_its_record_cannot_be(issuer, app, log, obstacle):
+async def test_certificate_is_written_even_if_writing_its_record_fails(issuer, app, log, obstacle):
     record = app.directory / ".out.pkicert"
     if obstacle == "directory":
         record.mkdir()
@@ -161,7 +161,7 @@ async def test_certificate_is_written_even_if_its_record_cannot_be(issuer, app, 
     assert "cannot record a certificate" in log.getvalue()
 
 
-async def test_record_is_private_and_replaces_a_link_without_following_it(issuer, app):
+async def test_certificate_record_is_private_and_replaces_a_symlink_without_following_it(issuer, app):
     record, target = app.directory / ".out.pkicert", app.directory / "target"
     target.write_text("untouched")
     record.symlink_to(target)
@@ -179,7 +179,7 @@ async def test_certificate_and_key_in_two_templates_match_and_full_pairs_keep_th
     assert "matches no certificate" not in log.getvalue()
 
 
-async def test_pair_is_reused_although_another_pair_cannot_be(issuer, app):
+async def test_key_pair_is_reused_although_another_must_be_reissued(issuer, app):
     templates = {
         "web.crt": issuer.call("{{ .Cert }}"),
         "web.key": issuer.call("{{ .Key }}"),

@@ -53,7 +53,7 @@ async def test_every_write_reaches_every_file_without_polling(cluster, app):
             await agents[0].wait_for(lambda: read_all(app) == [value] * AGENTS)
 
 
-async def test_no_file_goes_back_while_leaders_are_killed_and_connections_cut(cluster, app):
+async def test_no_file_reverts_to_an_older_value_while_leaders_are_killed_and_connections_cut(cluster, app):
     seed = random.randrange(1 << 32)
     print("seed", seed)
     chance, latest, value = random.Random(seed), [0] * AGENTS, 0

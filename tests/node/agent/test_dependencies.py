@@ -217,7 +217,7 @@ async def test_database_credentials_are_read_once_renewed_and_replaced_when_revo
         app.root.call("DELETE", f"sys/mounts/{mount}")
 
 
-async def test_login_repeats_only_the_writes_that_end_with_the_old_token(app):
+async def test_login_repeats_only_the_writes_whose_results_expire_with_the_old_token(app):
     issue = add_pki(app).replace("pkiCert", "secret")
     app.write(f"sys/policies/acl/{app.name}-child", policy='path "auth/token/create" { capabilities = ["update"] }')
     app.write(app.role_path, token_policies=[app.name, f"{app.name}-child"])

@@ -28,7 +28,7 @@ async def test_each_change_arrives_through_the_watch(app):
     assert stat.S_IMODE((app.directory / "out/a").stat().st_mode) == 0o400
 
 
-async def test_a_listing_and_the_secrets_that_it_names_are_followed(app):
+async def test_listing_and_its_secrets_are_watched_for_changes(app):
     app.put("team/a", "1")
     contents = (
         f'{{{{ range secrets "secret/{app.name}/team" }}}}{{{{ with secret (print "secret/{app.name}/team/" .) }}}}'
@@ -258,7 +258,7 @@ async def test_a_reload_applies_templates_and_ignores_an_invalid_configuration(a
     assert "some changes need a restart: settings=pid_file\n" in log.getvalue()
 
 
-async def test_no_value_is_written_with_a_warning_that_names_the_key(app, log):
+async def test_no_value_placeholder_is_rendered_with_a_warning_that_names_the_key(app, log):
     app.put("a", "MARKED")
     contents = app.value_of("a").replace(".Data.data.value", ".Data.value }}\n{{ .Data.data.typo")
     async with running_agent(app.configure(app.template("out", contents))) as agent:

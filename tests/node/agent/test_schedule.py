@@ -46,7 +46,7 @@ def test_a_certificate_is_replaced_at_nine_tenths_of_its_lifetime():
     assert compute_certificate_renewal(NOW, NOW + 1000, 0.5) == NOW + 900
 
 
-def test_a_burst_waits_for_quiet_but_not_beyond_its_maximum():
+def test_burst_of_changes_is_debounced_up_to_the_maximum_wait():
     burst = extend_burst(None, 10)
     assert burst.compute_deadline(Wait(2, 5)) == 12
     assert extend_burst(burst, 11).compute_deadline(Wait(2, 5)) == 13

@@ -80,7 +80,7 @@ async def test_the_agent_exits_with_the_code_of_the_child(app, script, code):
     assert app.read("stdout") == "MARKED-0\n"
 
 
-async def test_the_child_waits_for_every_variable(app):
+async def test_child_process_starts_only_after_every_environment_variable_is_rendered(app):
     config = configure(app, 'echo "$VALUE $LATE" > events')
     config.write_text(f'{config.read_text()}\nenv_template "LATE" {{ contents = {json.dumps(app.value_of("late"))} }}')
     async with running_agent(config) as agent:

@@ -47,7 +47,7 @@ def test_missing_records_are_reported_by_number():
     assert find_faults([*LOG[:2], *LOG[4:]])[0].description == "records 3 to 4 are missing"
 
 
-def test_a_log_may_begin_anywhere_and_an_archive_may_end_early():
+def test_log_may_start_at_any_record_and_an_archive_may_lack_its_tail():
     assert not find_faults(LOG[6:])
     assert "missing at the end" in find_faults(LOG[:6])[0].description
     assert not find_faults(LOG[:6], is_archive=True)
@@ -115,5 +115,5 @@ def test_first_record_of_a_chain_must_follow_the_initial_hash():
     assert [fault.description for fault in find_faults(lines, links)] == ["record 1 does not follow the one before"]
 
 
-def test_records_after_the_last_anchor_are_not_reported_as_proved():
+def test_records_after_the_last_anchor_are_not_reported_as_verified():
     assert chain.verify_lines(LOG, lambda _: {4: LINKS[4]}, PREFIX).runs[ID].last_anchored == 4

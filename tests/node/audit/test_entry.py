@@ -232,7 +232,7 @@ def test_request_path_cannot_inject_entry_fields(path):
     assert decoded[0]["request"]["path"] == decoded[0]["error"] == path
 
 
-def test_data_with_very_many_strings_is_hashed_as_a_whole():
+def test_data_with_very_many_strings_is_hashed_as_one_value():
     """A request can hold 250,000 strings, and hashing each would block the node for half a second."""
     hasher = Hasher(b"s" * 32)
     small, large = {"a": ["x"] * 9_000}, {"a": ["x"] * 20_000}
@@ -243,7 +243,7 @@ def test_data_with_very_many_strings_is_hashed_as_a_whole():
         }
 
 
-def test_an_object_is_hashed_whole_by_the_number_of_its_values_and_not_by_its_length():
+def test_an_object_is_hashed_as_one_value_based_on_its_value_count_and_not_its_length():
     hasher = Hasher(b"s" * 32)
     long = {"a": msgspec.Raw(b'"%b"' % (b"x" * 20_000)), "b": 1}
     assert hasher.hash_data(long, frozenset()) == {"a": hasher.hash_text("x" * 20_000), "b": 1}
@@ -251,7 +251,7 @@ def test_an_object_is_hashed_whole_by_the_number_of_its_values_and_not_by_its_le
     assert set(hasher.hash_data(inside, frozenset())) == {"hmac_of_all"}
 
 
-def test_each_signed_form_is_logged_as_sent_and_with_the_hash_of_its_stored_token():
+def test_each_server_side_consistent_token_is_logged_as_sent_and_with_the_hash_of_its_stored_token():
     hashed = Hasher(b"salt").hash_text
     builder = EntryBuilder(Hasher(b"salt"), EntryFormat())
     request = build_request()

@@ -54,14 +54,14 @@ def test_each_match_is_returned_once_newest_first(log, monkeypatch, block_bytes,
     assert b"s3cret" not in msgspec.json.encode(pages)
 
 
-def test_prefix_and_time_range(log, monkeypatch):
+def test_search_filters_by_prefix_and_time_range(log, monkeypatch):
     monkeypatch.setattr(search, "BLOCK_BYTES", 1000)
     (page,) = search_pages(log, "kv/a*", start_time=START + 60 * 50, end_time=START + 60 * 55)
     assert list_ids([page]) == [55, 54, 52, 51]
     assert page.searched_from > format_micros(micros(START + 60 * 40))
 
 
-def test_login_is_allowed_although_it_has_no_policy_results(log):
+def test_login_is_reported_as_allowed_although_it_has_no_policy_results(log):
     log.write_text(format_records(1, "auth/up/login/ann").replace(',"policy_results":{"allowed":true}', ""))
     assert "policy_results" not in log.read_text()
     assert search_pages(log, "auth/*")[0].accesses[0].allowed

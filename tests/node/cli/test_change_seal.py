@@ -19,7 +19,7 @@ def test_init_sends_the_skipped_nodes(strongroom, vault):
     assert "New Seal shamir Skipped Nodes a, b" in " ".join(output.split())
 
 
-def test_the_last_key_prints_success_and_the_warnings(strongroom, vault):
+def test_submitting_the_last_key_prints_success_and_the_warnings(strongroom, vault):
     vault.answer("GET", "sys/seal-change/init", {"data": STATUS})
     vault.answer("PUT", "sys/seal-change/update", {"data": STATUS | {"complete": True}, "warnings": ["skipped: a"]})
     result = strongroom("operator", "change-seal", "-nonce=n1", "-", stdin=b"qg==\n")

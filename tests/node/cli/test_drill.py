@@ -93,7 +93,7 @@ def test_a_lost_write_fails_the_drill(strongroom, vault):
     assert "1 acknowledged writes are missing, such as key-1" in report["problems"]
 
 
-def test_a_gap_above_the_limit_fails_the_drill(strongroom):
+def test_downtime_above_the_limit_fails_the_drill(strongroom):
     outcome = run_drill(strongroom, "-max-gap=1us")
     assert outcome.code == 1
     assert "Failed: writes stopped for" in outcome.out
@@ -136,7 +136,7 @@ def test_bad_arguments_send_nothing(strongroom, vault, words):
     assert vault.asked == []
 
 
-def test_silence_drill_is_not_measured_through_the_silent_node(strongroom, vault):
+def test_silence_drill_is_not_measured_through_the_silenced_node(strongroom, vault):
     with running_fake(vault=FakeCluster()) as standby:
         vault.api_addresses = {"n0": vault.address, "n1": standby.address}
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence").out
@@ -147,14 +147,14 @@ def test_silence_drill_is_not_measured_through_the_silent_node(strongroom, vault
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence", "-via", standby.address).out
 
 
-def test_an_api_address_that_nodes_share_belongs_to_a_load_balancer(vault):
+def test_api_address_that_nodes_share_is_treated_as_a_load_balancer(vault):
     client = SyncClient(Settings(address=vault.address))
     assert is_active_node(client, "n0", {"n0": vault.address, "n1": "http://127.0.0.1:1"})
     assert not is_active_node(client, "n0", {"n0": vault.address, "n1": vault.address})
     assert not is_active_node(client, "n1", {"n0": vault.address, "n1": "http://127.0.0.1:1"})
 
 
-def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
+def test_a_tls_client_is_never_sent_to_a_plaintext_address(vault, monkeypatch):
     monkeypatch.setattr("strongroom_node.cli.drill.route._read_cluster_id", lambda *_: "c1")
     addresses = {"n0": "https://127.0.0.1:1", "n1": vault.address, "n2": "https://127.0.0.1:2"}
     assert find_reachable_standbys(SyncClient(Settings(address=addresses["n0"])), "n0", addresses) == [addresses["n2"]]
@@ -171,5 +171,5 @@ def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
         ([], OperationStats(0, {}, 10)),
     ],
 )
-def test_the_longest_gap_includes_an_outage_that_never_ends(samples, expected):
+def test_longest_downtime_includes_an_outage_without_recovery(samples, expected):
     assert summarize_samples(samples, 0, 10) == expected

@@ -58,7 +58,7 @@ def test_legacy_name_runs_with_a_deprecation_warning(strongroom, vault: FakeVaul
     assert 'WARNING! "vault seal" is deprecated. Please use "vault operator seal" instead.' in outcome.err
 
 
-def test_auth_with_a_token_is_login(strongroom, vault: FakeVault) -> None:
+def test_auth_command_with_a_token_is_an_alias_of_login(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "auth/token/lookup-self", {"data": {"id": "hvs.new", "policies": ["root"], "ttl": 0}})
     outcome = strongroom("auth", "hvs.new", VAULT_TOKEN="")
     assert outcome.code == 0
@@ -80,7 +80,7 @@ def test_help_flag_prints_the_usage_and_succeeds(strongroom, word: str) -> None:
     assert strongroom("kv", "get", "a", word).code == 0
 
 
-def test_help_can_be_data_after_two_dashes(strongroom, vault: FakeVault) -> None:
+def test_help_flag_after_a_double_dash_is_an_argument(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "-h", {"data": {"a": "b"}})
     assert strongroom("read", "-field=a", "--", "-h").out == "b"
 

@@ -283,7 +283,7 @@ def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_members_fit_a_terminal(strongroom, vault: FakeVault) -> None:
+def test_members_table_fits_the_terminal_width(strongroom, vault: FakeVault) -> None:
     node = {"node_id": "node-1", "hostname": "vm", "api_address": "https://10.0.0.1:8200", "active_node": True}
     node |= {"version": "1.21.0+strongroom.0.2.20261226143648.g64e7ff18.ent", "disk_status": "ok"}
     node |= {"disk_free_bytes": 12_300_000_000, "lag_entries": 0, "lag_seconds": 0}

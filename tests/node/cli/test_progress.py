@@ -114,7 +114,7 @@ def test_a_broken_pipe_does_not_abort_the_command():
     assert terminal.list_lines() == ["Reading", ""]
 
 
-def test_a_slow_request_shows_a_wait_unless_the_command_shows_its_progress(monkeypatch):
+def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_progress(monkeypatch):
     monkeypatch.setattr("strongroom_node.cli.progress.WAIT_DELAY_SECONDS", 0)
     terminal = Terminal()
     context = Context("vault", [], None, Streams(io.BytesIO(), io.StringIO(), terminal), {})

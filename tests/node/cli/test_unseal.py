@@ -5,7 +5,7 @@ from support.fakes.vault import FakeVault
 SEAL = {"type": "shamir", "initialized": True, "sealed": True, "t": 2, "n": 3, "nonce": "x", "version": "1"}
 
 
-def test_unseal_of_a_removed_node_does_not_blame_the_shares(strongroom, vault: FakeVault) -> None:
+def test_unseal_error_of_a_removed_node_does_not_report_wrong_shares(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1, "removed_from_cluster": True})
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0, "removed_from_cluster": True})
     reason = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"

@@ -17,7 +17,7 @@ from strongroom_node.cli.commands import debug
         ["operator", "init", "-consul-auto"],
     ],
 )
-def test_an_unsupported_flag_stops_the_command_by_name(strongroom, vault: FakeVault, words):
+def test_unsupported_flag_fails_the_command_and_is_named_in_the_error(strongroom, vault: FakeVault, words):
     outcome = strongroom(*words)
     flag = next(word for word in words if word.startswith("-")).partition("=")[0]
     assert (outcome.code, vault.asked) == (1, [])

@@ -140,7 +140,9 @@ async def test_a_null_restriction_is_not_listed(strongroom, source):
     assert "mfa_methods" not in (await strongroom())[1]
 
 
-async def test_an_earlier_copy_of_a_policy_that_now_needs_an_approval_is_a_problem(strongroom, source, target):
+async def test_an_earlier_copy_of_a_policy_that_now_needs_an_approval_is_reported_as_a_problem(
+    strongroom, source, target
+):
     plain = '# no control_group\npath "control_group" { mfa_methods = [] }'
     script_policy(source, plain)
     script_policy(target, None, plain)
@@ -216,7 +218,7 @@ async def test_no_token_is_sent_if_both_addresses_lead_to_one_cluster(strongroom
     assert not [request for request in source.requests + target.requests if request.get_header("X-Vault-Token")]
 
 
-async def test_no_token_follows_an_address_that_moved_between_rounds(strongroom, source):
+async def test_no_token_is_sent_to_an_address_that_changed_between_rounds(strongroom, source):
     source.script("sys/health", respond_with_health("old"), respond_with_health("old"), respond_with_health("new"))
     code, text = await strongroom("-yes")
     assert (code, "now leads to another cluster" in text) == (1, True)
@@ -260,7 +262,7 @@ async def test_an_error_page_that_repeats_the_request_is_not_shown(strongroom, t
     assert (code, "POST kv/a: status 400" in text) == (1, True)
 
 
-async def test_names_from_the_source_cannot_leave_their_mount_or_drive_the_terminal(strongroom, source, target):
+async def test_names_from_the_source_cannot_escape_their_mount_or_inject_terminal_escapes(strongroom, source, target):
     source.script("kv", respond_with_data({"keys": ["../sys/x", "b\x1b[2J"]}))
     source.script("kv/b%1B%5B2J", respond_with_data({"k": "v"}))
     code, text = await strongroom()
@@ -287,13 +289,13 @@ async def test_a_proxys_response_does_not_count_as_a_deletion(strongroom, source
 
 
 @pytest.mark.parametrize(("name", "path"), [("b", "kv/b"), ("/", "kv//"), ("", "kv//")])
-async def test_a_listed_name_that_cannot_be_read_is_a_problem(strongroom, source, name, path):
+async def test_listed_name_that_cannot_be_read_is_reported_as_a_problem(strongroom, source, name, path):
     source.script("kv", respond_with_data({"keys": ["a", name]}))
     code, text = await strongroom("-yes", "-format=json")
     assert (code, [entry["path"] for entry in json.loads(text)["problems"]]) == (1, [path])
 
 
-async def test_a_secret_that_is_deleted_between_the_list_and_the_read_is_deleted(strongroom, source, target):
+async def test_a_secret_that_is_deleted_between_list_and_read_is_deleted_on_the_target(strongroom, source, target):
     await strongroom("-yes")
     source.script("kv", respond_with_data({"keys": ["a"]}), fail(404))
     source.script("kv/a", fail(404))

@@ -70,7 +70,7 @@ def test_tls_settings_of_file_and_environment_are_not_mixed():
     assert {name: value for name, value in resolved.items() if name.startswith("tls_")} == {"tls_server_name": "file"}
 
 
-def test_openbao_variables_take_precedence():
+def test_openbao_environment_variables_take_precedence():
     assert resolve_settings("transit", {**TRANSIT, "BAO_TOKEN": "bao"})["token"] == "bao"
 
 

@@ -61,7 +61,9 @@ async def test_leases_are_neither_created_nor_renewed_nor_abandoned_on_hold(node
 
 
 @pytest.mark.parametrize("cause", ["expiry", "revoke", "revoke-prefix", "token"])
-async def test_revocation_waits_without_failed_attempts_and_follows_the_activation(node, prefix, accounts, cause):
+async def test_revocation_is_deferred_on_hold_without_failed_attempts_and_runs_after_activation(
+    node, prefix, accounts, cause
+):
     token = await create_token(node, prefix)
     lease_id = (await node.request("read", f"{prefix}db/creds", token)).secret.lease_id
     await start_hold(node)
@@ -81,7 +83,7 @@ async def test_revocation_waits_without_failed_attempts_and_follows_the_activati
     assert accounts.existing == set()
 
 
-async def test_queued_revocation_is_stopped_when_the_hold_returns(node):
+async def test_queued_revocation_is_stopped_when_the_hold_is_reinstated(node):
     accounts = Accounts().install(node)
     await node.request("update", "sys/mounts/db", type="accounts")
     lease_id = (await node.request("read", "db/creds")).secret.lease_id

@@ -65,7 +65,7 @@ async def test_denied_request_consumes_a_use_of_a_limited_token(node):
     assert "invalid token" in error.messages[0]
 
 
-async def test_any_token_path_needs_no_policy_and_consumes_no_use(node):
+async def test_path_that_is_open_to_any_token_needs_no_policy_and_consumes_no_use(node):
     await node.policy("p", 'path "secret/data/mine" { capabilities = ["read"] }')
     token, path = await node.token("p", num_uses=1), "sys/internal/ui/mounts/secret/data/mine"
     for _ in range(2):

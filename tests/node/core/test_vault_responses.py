@@ -28,11 +28,11 @@ async def test_the_envelope_names_the_mount_type(node, path, mount_type):
     assert build_envelope_dict("id", await node.request("read", path))["mount_type"] == mount_type
 
 
-async def test_the_token_mount_has_an_auth_accessor(node):
+async def test_token_mount_accessor_has_the_auth_prefix(node):
     assert (await node.request("read", "sys/auth/token")).data["accessor"].startswith("auth_token_")
 
 
-async def test_health_has_the_newer_fields(node):
+async def test_health_response_has_the_fields_of_recent_vault_versions(node):
     assert {"enterprise": False, "echo_duration_ms": 0, "clock_skew_ms": 0}.items() < node.core.health().items()
 
 

@@ -57,21 +57,21 @@ async def rotations(request, monkeypatch):
         yield rotations
 
 
-async def test_takeover_delay_is_not_extended_by_a_step_back(rotations):
+async def test_delay_after_a_failover_is_not_extended_by_a_backward_clock_step(rotations):
     rotations.node.step_clock(-STEP_SECONDS)
     await rotations.schedule(1)
     assert await rotations.count_after(FAILOVER_DELAY_SECONDS - 1) == 0
     assert await rotations.count_after(2) == 1
 
 
-async def test_takeover_delay_is_not_shortened_by_a_step_forward(rotations):
+async def test_delay_after_a_failover_is_not_shortened_by_a_forward_clock_step(rotations):
     await rotations.schedule(1)
     rotations.node.step_clock(STEP_SECONDS)
     assert await rotations.count_after(FAILOVER_DELAY_SECONDS - 1) == 0
     assert await rotations.count_after(2) == 1
 
 
-async def test_task_that_was_scheduled_before_a_step_back_keeps_its_period(rotations):
+async def test_task_that_was_scheduled_before_a_backward_clock_step_keeps_its_period(rotations):
     await rotations.schedule(PERIOD_SECONDS)
     assert await rotations.count_after(PERIOD_SECONDS + 1) == 1
     rotations.node.step_clock(-STEP_SECONDS)
@@ -80,7 +80,7 @@ async def test_task_that_was_scheduled_before_a_step_back_keeps_its_period(rotat
     assert await rotations.count_after(4) == 2
 
 
-async def test_task_that_a_faster_node_scheduled_keeps_its_delay_after_a_takeover(rotations):
+async def test_task_from_a_node_whose_clock_is_ahead_keeps_its_delay_after_a_failover(rotations):
     node = rotations.node
     await rotations.count_after(FAILOVER_DELAY_SECONDS + 1)
     node.time += STEP_SECONDS
@@ -93,7 +93,7 @@ async def test_task_that_a_faster_node_scheduled_keeps_its_delay_after_a_takeove
     assert await rotations.count_after(PERIOD_SECONDS + 2) == 1
 
 
-async def test_task_of_a_correct_clock_is_not_moved_when_a_step_is_reverted(rotations):
+async def test_task_scheduled_by_a_correct_clock_is_not_moved_when_a_clock_step_is_reverted(rotations):
     await rotations.schedule(2 * STEP_SECONDS)
     for seconds in (STEP_SECONDS, -STEP_SECONDS):
         rotations.node.step_clock(seconds)
@@ -102,7 +102,7 @@ async def test_task_of_a_correct_clock_is_not_moved_when_a_step_is_reverted(rota
     assert await rotations.count_after(2) == 1
 
 
-def test_unreachable_system_is_probed_after_a_step_back():
+def test_unreachable_system_is_probed_after_a_backward_clock_step():
     system = Reachability()
     system.record_unreachable(STEP_SECONDS)
     assert [system.is_probe_due(now) for now in (STEP_SECONDS, STEP_SECONDS + 1, 0)] == [False, True, True]

@@ -23,7 +23,7 @@ async def test_due_entries_are_ordered_by_time(harness):
     assert len(harness.index.list_due(10, until=harness.clock() + 11)) == 2  # the due entry and the next one
 
 
-async def test_set_due_moves_or_removes_the_entry(harness):
+async def test_set_due_reschedules_or_removes_the_index_entry(harness):
     view = harness.index.view
     with view.transaction() as tx:
         harness.index.set_due(tx, "a/b", 0.0, 5.0, "hk")

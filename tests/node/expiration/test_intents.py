@@ -49,7 +49,7 @@ async def test_intent_fixes_the_lease_id_and_ttl_before_the_secret_is_created(ha
     assert not is_stored(harness, intent.lease_id)
 
 
-async def test_settle_writes_engine_records_with_the_lease(harness, owner):
+async def test_settling_an_intent_writes_engine_records_with_the_lease(harness, owner):
     intent = harness.intend(owner)
     await intent.settle({}, lambda tx: tx.put("otp/1", b"x"))
     assert list_engine_records(harness) == ["otp/1"]
@@ -92,7 +92,7 @@ async def test_intent_cannot_settle_once_its_revocation_has_started(harness, own
     assert harness.revoked == [intent.lease_id]
 
 
-async def test_possibly_premature_revocation_runs_twice(harness, owner):
+async def test_revocation_that_may_precede_the_creation_runs_twice(harness, owner):
     intent = harness.intend(owner, pending_creation=PendingCreation(second_revocation_seconds=600.0))
     await intent.begin()
     harness.clock.advance(61)

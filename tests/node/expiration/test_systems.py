@@ -66,7 +66,7 @@ async def test_outage_makes_no_lease_irrevocable_and_delays_no_other_system(harn
     assert harness.index.view.walk("held") == []
 
 
-async def test_an_outage_costs_a_lease_two_writes(harness, owner):
+async def test_outage_causes_only_two_storage_writes_per_lease(harness, owner):
     outage = Outage(harness, "pg")
     lease_id = (await harness.lease(owner, system="pg", ttl=10)).secret.lease_id
     start = harness.clock()
@@ -96,7 +96,7 @@ async def test_hanging_revocation_does_not_block_others_of_its_system(harness, o
     assert harness.leases.get(stuck).attempts == 1
 
 
-async def test_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner, monkeypatch):
+async def test_leases_beyond_the_queue_limit_are_parked_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.01)
@@ -118,7 +118,7 @@ async def test_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner,
     assert harness.index.view.walk("held") == []
 
 
-async def test_leases_of_a_fast_system_are_not_held(harness, owner, monkeypatch):
+async def test_leases_of_a_fast_system_are_not_parked_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
@@ -213,7 +213,7 @@ async def test_corrupt_lease_does_not_block_the_retry_of_irrevocable_leases(harn
 
 
 @pytest.mark.parametrize("waiting_max", [1024, 8], ids=["in memory", "held in the store"])
-async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system(
+async def test_intents_left_by_crashes_do_not_delay_other_revocations_of_their_system(
     harness, owner, monkeypatch, waiting_max
 ):
     monkeypatch.setattr(schedule, "QUEUED_MAX", waiting_max)
@@ -253,7 +253,7 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
 
 
 @pytest.mark.integration
-async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner, monkeypatch):
+async def test_revocation_backlog_of_a_system_is_logged_once_a_minute(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 1)
     for _ in range(8):
         await harness.lease(owner, system="pg", ttl=10)

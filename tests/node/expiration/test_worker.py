@@ -412,7 +412,7 @@ async def test_leases_stored_by_the_first_release_are_revoked(harness):
     assert len(harness.revoked) == 3
 
 
-async def test_resumed_revoke_orphan_spares_the_children(harness):
+async def test_resumed_revoke_orphan_does_not_revoke_the_children(harness):
     _, parent = await harness.token(ttl=10)
     child, _ = await harness.token(parent)
     with harness.tokens.view.transaction() as tx:

@@ -69,7 +69,7 @@ async def test_start_propagates_a_failure_of_the_duties() -> None:
     assert not harness.activity.is_on_duty
 
 
-async def test_duties_follow_leadership() -> None:
+async def test_active_duties_start_and_stop_with_leadership() -> None:
     harness = DutiesHarness()
     await harness.activity.start()
     assert not harness.events
@@ -87,7 +87,7 @@ async def test_duties_follow_leadership() -> None:
     assert harness.events[-1] == "end"
 
 
-async def test_duties_are_retried_after_not_active_while_the_log_is_still_active(monkeypatch) -> None:
+async def test_duties_are_retried_after_a_not_active_error_while_the_node_still_leads(monkeypatch) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
     harness = DutiesHarness()
     harness.failures = [NotActive("lost")]
@@ -111,7 +111,7 @@ async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
     assert "error" not in {entry["log_level"] for entry in logs}
 
 
-async def test_stop_during_startup_ends_the_duties() -> None:
+async def test_stop_during_startup_cancels_the_active_duties() -> None:
     harness = DutiesHarness()
     harness.gate.clear()
     await harness.activity.start()

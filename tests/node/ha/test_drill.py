@@ -72,7 +72,7 @@ async def cluster(monkeypatch):
 
 
 @pytest.mark.integration
-async def test_a_silence_ends_on_its_own_timer_and_the_mount_expires(cluster):
+async def test_silence_drill_ends_on_its_timer_and_its_mount_expires(cluster):
     await cluster.start("silence", 1)
     assert (await cluster.wait_for_outcome()).state == "completed"
     assert cluster.events == ["silent", "audible"]
@@ -84,7 +84,7 @@ async def test_a_silence_ends_on_its_own_timer_and_the_mount_expires(cluster):
     assert await cluster.drills.find_blocker() == ""
 
 
-async def test_a_silence_stops_when_a_standby_fails(cluster):
+async def test_silence_drill_stops_when_a_standby_fails(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
     cluster.reachable.remove("n2")
@@ -92,7 +92,7 @@ async def test_a_silence_stops_when_a_standby_fails(cluster):
     assert cluster.events == ["silent", "audible"]
 
 
-async def test_sealing_ends_a_silence(cluster):
+async def test_sealing_ends_a_silence_drill(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
     await cluster.drills.stop()
@@ -106,7 +106,7 @@ SPOILERS = {
 
 
 @pytest.mark.parametrize("reason", SPOILERS)
-async def test_a_guard_rejects_the_drill_before_anything_changes(cluster, reason):
+async def test_failed_precondition_rejects_the_drill_before_anything_changes(cluster, reason):
     SPOILERS[reason](cluster)
     with pytest.raises(BadRequest, match=reason):
         await cluster.start("step-down")
@@ -115,7 +115,7 @@ async def test_a_guard_rejects_the_drill_before_anything_changes(cluster, reason
 
 
 @pytest.mark.parametrize("reason", SPOILERS)
-async def test_the_guards_are_checked_again_just_before_the_fault(cluster, reason):
+async def test_preconditions_are_checked_again_just_before_the_fault(cluster, reason):
     await cluster.start("step-down")
     SPOILERS[reason](cluster)
     assert reason in (await cluster.wait_for_outcome()).abort_reason

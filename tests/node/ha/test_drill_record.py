@@ -26,7 +26,7 @@ def test_a_clock_that_was_set_back_does_not_block_drills_for_long():
     assert not find_cooldown_blocker(build_record(), 100)
 
 
-def test_tolerance_needs_enough_standbys_and_names_the_missing_ones():
+def test_failure_tolerance_check_needs_enough_standbys_and_names_the_missing_ones():
     standbys = Standbys({"a": "a:1", "b": "b:1", "c": "c:1", "d": "d:1"}, required=3)
     assert find_tolerance_blocker(standbys, {"a", "b", "d"}) == ""
     assert find_tolerance_blocker(standbys, {"a", "c"}).endswith(

@@ -135,7 +135,7 @@ async def test_join_is_rejected_if_its_address_is_taken_concurrently(active):
         await active.join(NEW_NODE)
 
 
-async def test_no_node_joins_or_changes_its_role_during_a_restore(active):
+async def test_no_node_joins_or_changes_its_voter_status_during_a_restore(active):
     active.membership.is_frozen = True
     with pytest.raises(Unavailable, match="being restored"):
         await active.join(NEW_NODE)
@@ -145,7 +145,7 @@ async def test_no_node_joins_or_changes_its_role_during_a_restore(active):
     assert (active.log.history, active.roster.all()) == ([], {})
 
 
-async def test_role_of_a_non_member_cannot_be_changed(active):
+async def test_voter_status_of_a_non_member_cannot_be_changed(active):
     for change in (active.membership.promote, active.membership.demote):
         with pytest.raises(BadRequest, match="is no member"):
             await change("stranger")

@@ -21,7 +21,7 @@ class ActiveNode:
         self.tracker.sample_index()
 
 
-def test_echo_with_a_status_is_still_a_node_record():
+def test_echo_with_a_status_still_decodes_as_a_node_record():
     assert decode_echo(encode_echo(RECORD, NodeStatus(applied_index=1))) == RECORD
 
 

@@ -79,7 +79,7 @@ async def test_requested_root_key_goes_to_the_members_address_and_not_into_the_r
 
 
 @pytest.mark.parametrize("is_restored", [False, True])
-def test_state_with_other_keys_locks_the_node_out_only_after_a_restore(is_restored) -> None:
+def test_state_with_other_keys_seals_the_node_only_after_a_restore(is_restored) -> None:
     def reject_root_key():
         raise RootKeyInvalid("other keys")
 

@@ -40,7 +40,7 @@ async def test_echo_does_not_override_an_operators_non_voter_setting(roster) -> 
     assert roster.find("unheard").non_voter
 
 
-async def test_silence_is_measured_only_since_this_node_became_active(roster, clock) -> None:
+async def test_time_without_an_echo_is_counted_only_since_this_node_became_active(roster, clock) -> None:
     assert roster.silence_seconds("a") is None
     await roster.store_record("a", RECORD)
     clock[0] += 7

@@ -6,7 +6,7 @@ from strongroom_node.http.static_headers import StaticHeaderCache
 from strongroom_node.sdk.response import EncodedResponse
 
 
-def test_the_date_changes_with_the_second():
+def test_date_header_is_updated_every_second():
     now = [784111777.0]
     line = DateLine(lambda: now[0])
     assert line() == b"Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n"  # the example of RFC 9110, section 5.6.7

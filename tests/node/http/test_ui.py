@@ -36,7 +36,7 @@ async def test_every_response_has_the_security_headers():
             assert response["Cache-Control"] == "no-store"
 
 
-def test_no_file_parses_markup_runs_text_stores_data_or_names_another_host():
+def test_no_ui_file_parses_html_evaluates_code_stores_data_or_references_another_host():
     forbidden = re.compile(
         r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function|localStorage|sessionStorage"
         r"|indexedDB|document\.cookie|console\.|https?://(?!www\.w3\.org/2000/svg)\w"
@@ -85,7 +85,7 @@ async def test_files_are_compressed_if_the_client_accepts_it(accepted, is_compre
         assert body == (ui.DIRECTORY / "app.js").read_bytes()
 
 
-async def test_the_root_and_the_urls_of_vault_lead_to_the_page():
+async def test_root_path_and_vault_ui_urls_lead_to_the_ui():
     async with edge(ui=True) as node:
         client = await node.connect()
         page = (await client.get("/ui/")).body

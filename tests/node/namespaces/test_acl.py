@@ -31,7 +31,7 @@ def allow(path, *capabilities):
     return f'path "{path}" {{ capabilities = {list(capabilities)} }}'.replace("'", '"')
 
 
-async def test_folder_is_uniform_only_if_it_is_in_every_layer(build_acl):
+async def test_folder_has_uniform_access_only_if_every_namespace_layer_is_uniform(build_acl):
     acl = await build_acl(allow("a/kv/home/x", "deny"), allow("kv/group/x", "deny"))
     assert [acl.is_uniform(f"kv/{name}/") for name in ("home", "group", "other")] == [False, False, True]
 
@@ -42,14 +42,14 @@ async def test_grant_of_either_layer_makes_a_mount_accessible(build_acl):
         assert [check(prefix) for prefix in ("home/", "group/", "other/")] == [True, True, False]
 
 
-async def test_permission_of_a_path_is_a_denial_of_any_layer_or_else_the_one_that_grants(build_acl):
+async def test_permission_of_a_path_is_a_denial_in_any_namespace_layer_or_else_the_grant(build_acl):
     acl = await build_acl(allow("a/kv/*", "list"), allow("kv/denied", "deny") + allow("kv/read", "read"))
     group = acl.layers[1].acl
     for operation, path in ((Operation.LIST, "kv/denied"), (Operation.READ, "kv/read")):
         assert acl.find_permission(operation, path).bits == group.find_permission(operation, path).bits
 
 
-async def test_authority_for_sudo_comes_from_the_highest_layer_that_grants_sudo(build_acl):
+async def test_sudo_is_attributed_to_the_highest_namespace_that_grants_it(build_acl):
     acl = await build_acl(allow("a/sys/x", "update"), allow("sys/x", "update", "sudo"))
     request = Request(Operation.UPDATE, "sys/x")
     assert [find_granting_depth(acl, request, needs_sudo=needs_sudo) for needs_sudo in (False, True)] == [0, 1]

@@ -32,7 +32,7 @@ async def test_an_unknown_namespace_is_not_found(node):
             await ask_in(node, header, "read", "kv/x")
 
 
-async def test_a_token_is_valid_in_its_home_and_below_only(node):
+async def test_token_is_valid_only_in_its_own_namespace_and_descendants(node):
     for kind in ("service", "batch"):
         token = await create_token(node, "a/", type=kind)
         assert token.endswith("." + node.ids["a"])
@@ -47,7 +47,7 @@ async def test_a_token_is_valid_in_its_home_and_below_only(node):
             assert isinstance(await node.expect_error("read", f"{prefix}kv/x", forged), PermissionDenied)
 
 
-async def test_policies_are_those_of_the_home_with_paths_relative_to_it(node):
+async def test_policies_come_from_the_token_namespace_with_paths_relative_to_it(node):
     token = await create_token(node, "a/", f'path "c/kv/x" {READ}', "reader")
     await node.request("update", "a/c/sys/policies/acl/reader", policy='path "*" { capabilities = ["update"] }')
     assert get_owner(await ask_in(node, "a/c", "read", "kv/x", token)) == "a/c/"
@@ -79,7 +79,7 @@ async def test_requests_in_a_descendant_count_against_the_uses_of_a_token(node):
     assert not list_keys(node, f"ns/{node.ids['a']}/token/accessor")
 
 
-async def test_self_paths_are_handled_in_the_home_of_the_token(node):
+async def test_self_paths_are_handled_in_the_namespace_of_the_token(node):
     token = await create_token(node, "a/", f'path "kv/x" {READ}')
     for prefix in ("", "a/", "a/c/", "b/"):
         data = (await node.request("read", f"{prefix}auth/token/lookup-self", token)).data
@@ -155,7 +155,7 @@ async def test_only_a_valid_wrapping_token_reveals_the_path_of_a_locked_namespac
         assert isinstance(await node.expect_error("update", path, "", token=f"s.guess.{node.ids['b']}"), BadRequest)
 
 
-async def test_paths_of_the_node_exist_only_in_root(node):
+async def test_node_level_paths_exist_only_in_the_root_namespace(node):
     for path in PATHS:
         if not path.in_namespaces:
             filled = path.pattern.replace("{", "").replace("+}", "").replace("*}", "").replace("}", "")
@@ -163,7 +163,7 @@ async def test_paths_of_the_node_exist_only_in_root(node):
             assert isinstance(error, RootNamespaceOnly), path.pattern
 
 
-async def test_a_tenant_has_no_reference_to_the_node(node):
+async def test_namespace_runtime_cannot_access_root_only_components_or_other_namespaces(node):
     with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
         engine = runtime.components.router.find("sys/").engine
         assert all(path.in_namespaces for path in runtime.components.router.find("sys/").table.paths)
@@ -179,19 +179,19 @@ async def test_a_tenant_has_no_reference_to_the_node(node):
     ("home", "header", "mount"),
     [("a/", "", "a/kv/"), ("a/", "", "a/c/kv/"), ("a/c/", "", "a/c/kv/"), ("a/c/", "a", "c/kv/")],
 )
-async def test_preflight_accepts_a_path_that_leads_into_the_home_of_the_token(node, home, header, mount):
+async def test_preflight_accepts_a_path_that_leads_into_the_namespace_of_the_token(node, home, header, mount):
     token = await create_token(node, home)
     response = await ask_in(node, header, "read", f"sys/internal/ui/mounts/{mount}db", token)
     assert (response.data["path"], response.data["type"]) == (mount, "kv")
 
 
 @pytest.mark.parametrize("path", ["kv/x", "a/kv/x", "b/kv/x", "a/cc/kv/x", "a/c", "a/c/accounts/x", "a/c/absent/x"])
-async def test_preflight_reveals_no_mount_outside_the_home_or_the_policies_of_the_token(node, path):
+async def test_preflight_reveals_no_mount_outside_the_namespace_or_the_policies_of_the_token(node, path):
     token = await create_token(node, "a/c/", 'path "kv/*" { capabilities = ["read"] }')
     assert isinstance(await node.expect_error("read", f"sys/internal/ui/mounts/{path}", token), PermissionDenied)
 
 
-async def test_preflight_in_the_home_needs_a_valid_token_and_honors_the_lock(node):
+async def test_preflight_in_the_token_namespace_needs_a_valid_token_and_honors_the_lock(node):
     token, path = await create_token(node, "a/"), "sys/internal/ui/mounts/a/kv/x"
     assert isinstance(await node.expect_error("read", path, f"hvs.{'x' * 24}.{node.ids['a']}"), PermissionDenied)
     await node.request("update", "sys/namespaces/api-lock/lock/a")

@@ -130,7 +130,7 @@ async def test_batch_token_of_a_namespace_is_invalid_everywhere_once_the_deletio
     assert (await node.request("read", "sys/internal/ui/namespaces")).data["keys"] == ["a/", "a/c/"]
 
 
-async def test_deletion_unlinks_the_shadow_tokens_from_their_homes(node):
+async def test_deletion_unlinks_the_shadow_tokens_from_their_source_namespaces(node):
     await node.request("update", "b/cubbyhole/note", text="x")
     assert [key for key in list_keys(node, "token/parent") if key.endswith(node.ids["b"])]
     await node.request("delete", "sys/namespaces/b")
@@ -195,7 +195,7 @@ async def test_periodic_work_does_not_run_in_a_namespace_that_is_being_deleted(n
     assert visited == ["a"]
 
 
-async def test_blocked_deletion_stays_due_even_if_none_of_its_leases_is(node, monkeypatch):
+async def test_blocked_deletion_stays_scheduled_even_if_none_of_its_leases_is_due(node, monkeypatch):
     tree = node.core.namespaces
     await start_blocked_deletion(node)
     monkeypatch.setattr(type(node.core.components.expiration), "find_next_due", lambda *_, **__: node.time + 86400)
@@ -203,7 +203,7 @@ async def test_blocked_deletion_stays_due_even_if_none_of_its_leases_is(node, mo
     assert due == pytest.approx(node.time + FAILURE_RETRY_SECONDS, abs=1)
 
 
-async def test_visit_that_started_before_a_deletion_makes_the_deletion_due_at_once(node):
+async def test_scheduler_run_that_started_before_a_deletion_makes_the_deletion_due_immediately(node):
     tree = node.core.namespaces
     before = tree.store.get(node.ids["b"])
     await start_blocked_deletion(node)

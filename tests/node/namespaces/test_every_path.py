@@ -42,7 +42,7 @@ ROOT_ONLY = (
 """The paths of `sys/` that concern a node, the cluster, its keys or its audit log."""
 
 
-def test_only_paths_of_the_cluster_are_root_only():
+def test_only_cluster_level_paths_are_limited_to_the_root_namespace():
     root_only = {path.pattern for path in PATHS if not path.in_namespaces}
     assert root_only == {path.pattern for path in PATHS if re.fullmatch(ROOT_ONLY, path.pattern)}
 

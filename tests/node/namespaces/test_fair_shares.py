@@ -57,7 +57,7 @@ async def run_watch(node, token, paths):
         response.stream.pieces.close()
 
 
-async def test_tenant_and_its_children_leave_threads_and_queue_to_others(node, release):
+async def test_tenant_and_its_children_cannot_use_all_threads_or_queue_slots(node, release):
     shares = [get_parts(node, path).long_work_pool for path in ("a", "a/c")]
     calls = [asyncio.ensure_future(shares[number % 2].run(release.wait)) for number in range(TENANT_QUEUED_MAX)]
     await asyncio.sleep(0)
@@ -68,7 +68,7 @@ async def test_tenant_and_its_children_leave_threads_and_queue_to_others(node, r
     assert all(await asyncio.gather(*calls))
 
 
-async def test_all_tenants_leave_a_thread_to_root_even_if_their_requests_are_canceled(release):
+async def test_one_thread_stays_reserved_for_the_root_namespace_even_if_their_requests_are_canceled(release):
     pool, started = ThreadPool("long", ENGINE_THREADS), threading.Semaphore(0)
     for _ in range(2):
         calls = [
@@ -83,7 +83,7 @@ async def test_all_tenants_leave_a_thread_to_root_even_if_their_requests_are_can
     pool.stop()
 
 
-async def test_tenants_take_turns_and_receive_their_errors(release):
+async def test_tenants_are_scheduled_round_robin_and_receive_their_own_errors(release):
     pool, order = ThreadPool("login", 1, reserves_threads=False), []
     calls = [asyncio.ensure_future(pool.run(release.wait, tenant="a"))]
     calls += [asyncio.ensure_future(pool.run(order.append, tenant, tenant=tenant)) for tenant in [*"aaabb", ""]]
@@ -96,7 +96,7 @@ async def test_tenants_take_turns_and_receive_their_errors(release):
     pool.stop()
 
 
-async def test_tenants_records_evict_only_its_own(node):
+async def test_cached_records_of_a_tenant_evict_only_its_own_entries(node):
     cache = node.core.store.barrier.checked
     cache._budget.bytes_max = 1 << 20
     await node.request("read", "b/sys/policies/acl/default", await create_token(node, "b/"))
@@ -110,7 +110,7 @@ async def test_tenants_records_evict_only_its_own(node):
     assert sum("acl/large" in key for key in cache.entries) == 3
 
 
-async def test_policy_tests_end_when_their_cpu_time_is_spent(node, monkeypatch):
+async def test_policy_tests_stop_at_their_cpu_time_limit(node, monkeypatch):
     files = {"p.hcl": 'path "a" { capabilities = ["read"] }', "t.hcl": 'test "t" { policies=["p"] allow=["read a"] }'}
     assert (await node.request("update", "a/sys/policies/test", files=files)).data["assertions"] == 1
     monkeypatch.setattr(policy_tests, "CPU_SECONDS_MAX", -1.0)

@@ -77,7 +77,7 @@ async def test_a_denial_in_any_namespace_wins(node, denying, path):
     assert listed.data == {"a/kv/x": ["read"], "a/c/kv/x": ["deny"]}
 
 
-async def test_templates_see_the_entity_of_the_home(node):
+async def test_templates_use_the_entity_from_the_token_namespace(node):
     ann = await log_in(node)
     await node.request("update", f"identity/entity/id/{ann.entity_id}", name="x")
     rules = 'path "kv/{{identity.entity.name}}" { capabilities = ["read"] }'
@@ -99,7 +99,7 @@ async def test_members_and_aliases_cannot_come_from_a_descendant_or_sibling(node
             assert isinstance(await node.expect_error("update", f"{prefix}identity/{path}", **data), BadRequest)
 
 
-async def test_a_tenants_group_gives_a_member_from_root_no_authority_of_root(node):
+async def test_group_of_a_tenant_gives_a_member_from_root_no_root_namespace_privileges(node):
     ann = await log_in(node)
     await write_group(node, "a/", "admins", EVERYTHING, member_entity_ids=[ann.entity_id])
     created = (await node.request("update", "a/auth/token/create", ann.client_token)).auth
@@ -112,7 +112,7 @@ async def test_a_tenants_group_gives_a_member_from_root_no_authority_of_root(nod
     await node.request("update", "a/sys/namespaces/api-lock/unlock", operator)
 
 
-async def test_lock_of_a_guest_has_the_authority_of_the_namespace_whose_policy_allows_it(node):
+async def test_lock_set_by_a_guest_is_attributed_to_the_namespace_whose_policy_allows_it(node):
     ann, admin = await log_in(node), await create_token(node, "a/")
     await write_group(node, "a/", "admins", EVERYTHING, member_entity_ids=[ann.entity_id])
     await node.request("update", "a/sys/namespaces/api-lock/lock/c", ann.client_token)
@@ -140,7 +140,7 @@ async def test_groups_of_descendants_apply_to_a_guest_whose_policies_are_slow_to
     assert await list_readable(node, ann.client_token) == ["a/"]
 
 
-async def test_denial_of_a_group_hides_a_name_that_the_home_may_list(node):
+async def test_denial_of_a_group_hides_a_name_that_the_token_namespace_allows_listing(node):
     ann = await log_in(node)
     member = {"member_entity_ids": [ann.entity_id]}
     await node.request("update", "a/kv/hidden", owner="a/")
@@ -155,7 +155,7 @@ async def test_denial_of_a_group_hides_a_name_that_the_home_may_list(node):
 
 
 @pytest.mark.parametrize("denial", ["", 'path "a/sys/*" { capabilities = ["deny"] }'], ids=["no rule", "denied"])
-async def test_self_path_of_a_descendant_needs_a_rule_in_the_home_and_no_denial(node, denial):
+async def test_self_path_of_a_descendant_needs_a_rule_in_the_token_namespace_and_no_denial(node, denial):
     await node.policy("guest", READ_KV + denial)
     created = await node.request("update", "auth/token/create", policies=["guest"], no_default_policy=not denial)
     error = await node.expect_error("update", "a/sys/capabilities-self", created.auth.client_token, paths=["kv/x"])

@@ -192,7 +192,7 @@ async def test_only_stored_certificates_can_be_revoked_beyond_the_reserve(node, 
     await node.request("update", "a/c/pki/issuer/default/revoke")
 
 
-async def test_the_rate_covers_all_clients_of_a_subtree(node):
+async def test_rate_limit_covers_all_clients_of_a_namespace_subtree(node):
     await node.request("update", "sys/quotas/namespace/a", rate=2)
     await node.request("read", "a/kv/x", address="10.0.0.1")
     await node.request("read", "a/c/kv/x", address="10.0.0.2")

@@ -150,7 +150,7 @@ async def test_a_search_covers_one_namespace_with_the_rules_of_all_levels(node):
 
 
 @pytest.mark.parametrize(("limit", "value"), [("WATCHES_MAX", 4), ("PATH_CHARACTERS_MAX", 4 * len("kv/x"))])
-async def test_tenants_cannot_take_the_watches_of_others(node, monkeypatch, limit, value):
+async def test_tenant_cannot_use_up_the_watch_slots_of_others(node, monkeypatch, limit, value):
     monkeypatch.setattr(registry, limit, value)
     await create_namespaces(node, "d", "e")
     for prefix in ("d/", "e/"):

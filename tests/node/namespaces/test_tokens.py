@@ -55,7 +55,7 @@ async def test_tokens_leases_and_cubbyholes_in_descendants_are_revoked_with_thei
     assert not [key for key in list_keys(node, "token/parent") if "." in key]
 
 
-async def test_revoke_orphan_spares_the_children_in_descendants(node):
+async def test_revoke_orphan_does_not_revoke_the_children_in_descendants(node):
     owner = await create_token(node, "")
     child = (await node.request("update", "a/c/auth/token/create", owner)).auth.client_token
     await node.request("read", "a/c/accounts/creds", owner)
@@ -65,7 +65,7 @@ async def test_revoke_orphan_spares_the_children_in_descendants(node):
     assert not node.accounts.existing
 
 
-async def test_a_tidy_keeps_the_links_and_the_shadows(node):
+async def test_tidy_keeps_cross_namespace_token_links_and_shadow_tokens(node):
     owner = await create_token(node, "")
     await node.request("read", "a/accounts/creds", owner)
     assert await node.core.components.tokens.tidy() == 0

@@ -59,7 +59,7 @@ async def test_a_locked_out_user_stays_locked_out_after_an_eviction(node):
     assert totals == [1, 1, 1, 0]
 
 
-def test_a_tenant_can_neither_lift_nor_flood_out_the_lockouts_of_another(monkeypatch):
+def test_a_tenant_can_neither_unlock_nor_evict_the_user_lockouts_of_another(monkeypatch):
     monkeypatch.setattr(lockout, "LOCKS_MAX", 10)
     tables, config = lockout.LockoutTables(), MountConfig(user_lockout={"lockout_threshold": 1})
     mount = Mount(uuid="u", path="auth/userpass/", type="userpass", accessor="same", config=config)

@@ -196,7 +196,7 @@ async def test_backend_of_an_ended_term_or_a_disabled_mount_cannot_write(node, m
                 await put(entry)
 
 
-async def test_sealing_ends_a_plugin_with_a_call_in_flight(node, tmp_path):
+async def test_sealing_stops_a_plugin_with_a_call_in_flight(node, tmp_path):
     await node.request("read", "fake/describe")
     callbacks = node.core.components.router.find("fake/").engine._backend.callbacks
     hanging = asyncio.create_task(node.expect_error("read", "fake/hang"))

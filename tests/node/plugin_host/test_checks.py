@@ -137,7 +137,7 @@ def test_invalid_login_is_rejected(fields):
 
 
 @pytest.mark.parametrize("document", [None, [], {"paths": {"/a": 1}}, {"paths": {"/a": {"get": 1}}}])
-def test_malformed_openapi_document_describes_nothing(document):
+def test_malformed_openapi_document_yields_no_paths(document):
     assert parse_document(json.dumps(document).encode()) == ({}, {})
 
 
@@ -147,7 +147,7 @@ def test_openapi_path_cannot_lead_out_of_its_mount(url):
     assert list(items) == ["/a/{name}"]
 
 
-def test_ui_reads_only_records_and_lists_of_a_plugin_unasked():
+def test_plugin_reads_other_than_records_and_lists_are_marked_as_having_side_effects():
     listing = {"get": {"parameters": [{"name": "list"}]}}
     items = {"/creds/{n}": {"get": {}, "post": {}}, "/roles/{n}": {"get": {}, "delete": {}}, "/roles/": listing}
     parsed, _ = parse_document(json.dumps({"paths": items}).encode())

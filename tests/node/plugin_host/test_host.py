@@ -47,7 +47,9 @@ async def host(tmp_path):
         ("while :; do echo flood >&2; done", "did not start within"),
     ],
 )
-async def test_plugin_that_does_not_start_is_ended_and_backed_off(host, tmp_path, monkeypatch, script, reason):
+async def test_plugin_that_does_not_start_is_killed_and_retried_with_backoff(
+    host, tmp_path, monkeypatch, script, reason
+):
     if "flood" in script:
         monkeypatch.setattr(process_module, "START_TIMEOUT_SECONDS", 0.2)
     binary = install_script(tmp_path, f"#!/bin/sh\n{script}\n")
@@ -94,7 +96,7 @@ async def test_inspection_reports_the_kind_and_the_version(host, tmp_path):
     assert await host.inspect(replace(binary, kind="")) == ("auth", "v1.2.3")
 
 
-async def test_process_is_shared_and_ends_with_its_last_instance(host, tmp_path):
+async def test_process_is_shared_and_exits_with_its_last_instance(host, tmp_path):
     binary = install_fake_plugin(tmp_path)
     first, second = await asyncio.gather(host.open(binary, "first"), host.open(binary, "second"))
     assert first.process is second.process

@@ -137,7 +137,7 @@ def test_deny_with_or_without_trailing_slash_blocks_listing():
     assert compile_acl(format_rule("kv/+", "deny") + below).check(Operation.LIST, "kv/team/").allowed
 
 
-def test_a_leading_slash_does_not_get_around_a_rule():
+def test_leading_slash_does_not_bypass_a_rule():
     acl = compile_acl(format_rule("kv/*", "read") + format_rule("kv/secret", "deny"))
     assert not acl.check(Operation.READ, "/kv/secret").allowed
     assert not acl.check(Operation.READ, "///kv/secret").allowed

@@ -74,7 +74,7 @@ def test_names_without_a_policy_do_not_compile_another_set():
     ],
     ids=["exact", "prefix", "plus", "segments", "parameters"],
 )
-def test_distinct_sets_retain_no_more_than_the_share(text):
+def test_distinct_policy_sets_stay_within_their_cache_share(text):
     cache = create_cache({f"p{number}": text for number in range(14)})
     retained = measure_retained_bytes(lambda: [cache.get_acl((f"p{number}",)).is_root for number in range(14)])
     assert BUDGET_BYTES / 5 < retained < BUDGET_BYTES
@@ -124,7 +124,7 @@ async def test_policy_that_changes_while_it_is_compiled_is_not_compiled_inline()
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
-async def test_large_policy_is_compiled_for_a_spelling_on_a_thread(prefix, monkeypatch):
+async def test_large_policy_is_compiled_for_a_case_insensitive_path_on_a_thread(prefix, monkeypatch):
     threads, compile_spelling = [], RuleTable.compile_spelling
 
     def record_thread(table, *args):

@@ -87,7 +87,7 @@ def test_characters_are_chosen_without_modulo_bias():
     assert max(counts.values()) - min(counts.values()) == 0
 
 
-def test_improbable_min_chars_is_met_and_shuffled():
+def test_improbable_min_chars_rule_is_met_and_the_password_is_shuffled():
     policy = PasswordPolicy(100, (CharsetRule("a", 90), CharsetRule("bcdefghijklmnop")))
     password = PasswordGenerator(random_bytes).generate(policy)
     assert password.count("a") >= 90

@@ -29,7 +29,7 @@ async def test_usage_gauges_count_tokens_leases_and_entities():
         assert sum(reading.value for reading in metrics.usage if reading.name.endswith("by_expiration")) == 3
 
 
-async def test_cheap_readings_report_the_state_without_a_scan():
+async def test_inexpensive_gauges_report_the_state_without_a_scan():
     async with running_node() as node:
         readings = index_by_name(collect_cheap_readings(node.core))
         assert readings["core.unsealed", ()] == 1
@@ -57,7 +57,7 @@ async def test_seal_unreachable_time_is_reported_only_with_auto_unseal():
     await core.stop()
 
 
-async def test_count_while_sealed_keeps_the_previous_readings():
+async def test_usage_count_while_sealed_keeps_the_previous_gauge_values():
     async with running_node() as node:
         metrics = Metrics()
         usage = UsageCollector(node.core, metrics)

@@ -36,7 +36,7 @@ def run_import(statement):
     ],
     ids=["renamed", "moved", "moved and renamed", "now a package", "now a package and renamed"],
 )
-def test_released_name_is_its_successor_and_warns_at_the_import(module, name, successor):
+def test_deprecated_name_is_an_alias_of_its_replacement_and_warns_on_import(module, name, successor):
     successor = f"strongroom_node.sdk.{successor}"
     with pytest.warns(DeprecationWarning, match=f"sdk.{module}.{name} is deprecated: use {successor}$") as caught:
         imported = run_import(f"from strongroom_node.sdk.{module} import {name}")[name]
@@ -57,7 +57,7 @@ def test_released_name_is_its_successor_and_warns_at_the_import(module, name, su
         ("aws_rotation", "TASK_SECONDS", 30.0),
     ],
 )
-def test_released_name_keeps_its_value(module, name, value):
+def test_deprecated_name_keeps_its_value(module, name, value):
     with pytest.warns(DeprecationWarning, match=f"{name} is deprecated"):
         assert run_import(f"from strongroom_node.sdk.{module} import {name}")[name] == value
 
@@ -71,11 +71,11 @@ def test_released_records_of_an_aws_key_rotation_keep_their_prefix():
     ("function", "keyword"),
     [(Connection.search, "asked"), (ProviderCache, "ask"), (bind_functions, "given"), (Reservation.give_up, "name")],
 )
-def test_signature_has_the_released_keyword(function, keyword):
+def test_signature_has_the_deprecated_keyword(function, keyword):
     assert keyword in inspect.signature(function).parameters
 
 
-def test_renamed_name_of_a_module_that_moved_to_the_client():
+def test_renamed_symbol_of_a_module_that_moved_to_the_client_is_still_importable():
     with pytest.warns(DeprecationWarning, match="use strongroom_client.common.proxies.select_proxy$"):
         assert run_import("from strongroom_node.sdk.proxies import proxy_for")["proxy_for"].__name__ == "select_proxy"
 
@@ -114,7 +114,9 @@ def test_every_moved_module_has_a_successor_and_no_file():
         (EngineType, ["notes", ""], "make", "create", Engine),
     ],
 )
-def test_released_field_works_as_keyword_and_attribute_and_warns_at_the_caller(cls, arguments, name, successor, value):
+def test_deprecated_field_works_as_keyword_and_attribute_and_warns_at_the_caller(
+    cls, arguments, name, successor, value
+):
     current = cls(*arguments, **{successor: value})
     with pytest.warns(
         DeprecationWarning, match=f"keyword {name} of {cls.__name__} is deprecated: use {successor}$"
@@ -127,18 +129,18 @@ def test_released_field_works_as_keyword_and_attribute_and_warns_at_the_caller(c
     assert [warning.filename for warning in (*by_keyword, *by_attribute)] == [__file__, __file__]
 
 
-def test_released_method_calls_its_successor_and_warns_at_the_caller():
+def test_deprecated_method_calls_its_replacement_and_warns_at_the_caller():
     with pytest.warns(DeprecationWarning, match="TokenParams.adding is deprecated: use with_policies$") as caught:
         assert TokenParams().adding(policies=["web"]).policies == ("web",)
     assert [warning.filename for warning in caught] == [__file__]
 
 
-def test_records_accept_and_offer_their_prefix_under_the_released_name():
+def test_records_accept_and_offer_their_prefix_under_the_deprecated_name():
     with pytest.warns(DeprecationWarning, match="use prefix$"):
         assert Records(folder="role/", kind=TokenParams).folder == "role/"
 
 
-def test_function_that_moved_to_the_client_accepts_its_released_keyword():
+def test_function_that_moved_to_the_client_accepts_its_deprecated_keyword():
     with pytest.warns(DeprecationWarning, match="use strongroom_client.common.pem_files.diagnose_pem$"):
         fault_in = run_import("from strongroom_node.sdk.pem_files import fault_in")["fault_in"]
     with pytest.warns(DeprecationWarning, match="use pem_type$"):
@@ -155,7 +157,7 @@ def test_replace_changes_a_renamed_field_under_either_name():
         assert replace(Path("roles"), answer=FIELDS).response_fields == FIELDS
 
 
-def test_function_accepts_a_released_keyword_with_a_warning():
+def test_function_accepts_a_deprecated_keyword_with_a_warning():
     @renamed_parameters(delay="timeout")
     def wait(name, timeout=1):
         return name, timeout

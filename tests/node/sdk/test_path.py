@@ -38,11 +38,11 @@ def test_patterns_capture_one_segment_or_the_rest():
     assert match_path("config/") is None
 
 
-def test_a_list_drops_its_slash():
+def test_list_operation_matches_without_the_trailing_slash():
     assert match_path("users/", Operation.LIST) == ("users", {})
 
 
-def test_a_later_pattern_with_the_operation_wins():
+def test_later_pattern_matches_if_only_it_supports_the_operation():
     assert match_path("roles/x/", Operation.LIST) == ("roles/{path+}", {"path": "x"})
     assert match_path("roles/x", Operation.DELETE) == ("roles/{name}", {"name": "x"})
 

@@ -34,7 +34,7 @@ def test_a_server_exits_if_its_cluster_port_is_in_use(tmp_path, is_api_port):
     assert f"cannot bind the cluster address 127.0.0.1:{cluster_port}: Address already in use" in server.stderr
 
 
-def test_missing_memory_files_stop_the_start_and_fail_diagnose(monkeypatch):
+def test_missing_memfd_support_prevents_startup_and_fails_diagnose(monkeypatch):
     monkeypatch.setattr(ctypes, "CDLL", lambda *_arguments, **_options: object())
     config = ServerConfig(listeners=(ListenerConfig(cluster_address="127.0.0.1:0"),), disable_mlock=True)
     with pytest.raises(ConfigInvalid, match="no memfd_create"):

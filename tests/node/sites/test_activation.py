@@ -72,7 +72,7 @@ async def test_a_revoked_secondary_gets_neither_writes_nor_the_next_key(pair):
     assert not any(b"later" in key for key in pair.west.read_records())
 
 
-async def test_a_recorded_request_is_not_executed_again(pair):
+async def test_replayed_request_is_not_executed_again(pair):
     await pair.link()
     context = pair.west.core.replication.context
     [link] = context.store.state.links.values()
@@ -94,7 +94,7 @@ async def test_a_recorded_request_is_not_executed_again(pair):
             await send(message)
 
 
-async def test_replication_needs_its_format_on_all_nodes(pair, monkeypatch):
+async def test_replication_needs_its_storage_format_on_all_nodes(pair, monkeypatch):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
     monkeypatch.setattr(pair.west.store.barrier, "cluster_reads", lambda number: number <= 2)
@@ -102,7 +102,7 @@ async def test_replication_needs_its_format_on_all_nodes(pair, monkeypatch):
     assert "upgrade all of them" in await pair.west.reject_dr("primary/enable")
 
 
-async def test_a_secondary_on_an_older_format_holds_back_the_primary(pair, monkeypatch):
+async def test_a_secondary_on_an_older_format_blocks_the_format_upgrade_of_the_primary(pair, monkeypatch):
     monkeypatch.setattr(SiteContext, "cluster_format", 3)
     await pair.link()
     monkeypatch.setattr(pair.east.store.barrier, "cluster_reads", lambda number: number <= 4)

@@ -267,7 +267,7 @@ async def test_a_write_to_an_unknown_system_path_is_rejected_and_not_redirected(
         assert isinstance(await pair.west.expect_error("read", path, token=""), PermissionDenied)
 
 
-async def test_pulls_from_a_demoted_primary_do_not_keep_a_secondary_fresh(pair):
+async def test_pulls_from_a_demoted_primary_do_not_reset_the_staleness_of_a_secondary(pair):
     """Another secondary may have been promoted, and may be acknowledging writes."""
     west = pair.west
     await pair.link()
@@ -284,7 +284,7 @@ async def test_pulls_from_a_demoted_primary_do_not_keep_a_secondary_fresh(pair):
     assert isinstance(await west.expect_error("read", "kv/config", token=""), NoActiveNode)
 
 
-async def test_write_that_is_fenced_after_an_effect_is_not_redirected(pair):
+async def test_write_that_is_fenced_after_a_side_effect_is_not_redirected(pair):
     """The client would repeat the effect on the primary."""
     await pair.link()
     site_gate = pair.west.core.replication.gate

@@ -59,7 +59,7 @@ async def test_runbooks_fail_over_and_back_with_the_prepared_token(pair, cli):
     assert (east.phase, west.phase) == ("running", "stream-wals")
 
 
-async def test_runbooks_work_without_a_token_once_the_closed_ceremony_is_opened(pair, cli):
+async def test_runbooks_work_without_a_token_once_the_ceremony_allows_unauthenticated_access(pair, cli):
     east, west = pair.east, pair.west
 
     async def generate_operation_token(site):
@@ -89,7 +89,7 @@ async def test_runbooks_work_without_a_token_once_the_closed_ceremony_is_opened(
     assert (east.phase, west.phase) == ("stream-wals", "running")
 
 
-async def test_link_changes_nothing_without_confirmation_or_a_token_and_frees_its_name_after_a_rejection(pair, cli):
+async def test_link_command_needs_confirmation_and_a_token_and_frees_the_secondary_id_after_a_rejection(pair, cli):
     link, own_token = "replication link -secondary=$WEST west", {"VAULT_SECONDARY_TOKEN": pair.west.token}
     plan = await cli(f"{link} -format=json", **own_token)
     assert (plan.code, plan.json["applied"], len(plan.json["plan"])) == (2, False, 3)

@@ -61,7 +61,7 @@ async def peer(pair):
     return Peer(pair, decode_token(await pair.issue_token(pair.east)))
 
 
-async def test_link_serves_nothing_before_its_activation(peer):
+async def test_replication_link_serves_nothing_before_its_activation(peer):
     for body in (CopyRequest(b"id"), Pull(Position(), b""), LossQuery(), Announce(), UsageReport("root", b"")):
         await peer.expect_rejection(body, "has not been activated")
 
@@ -125,7 +125,7 @@ async def test_pull_in_flight_during_a_revocation_does_not_get_the_next_key(pair
     await peer.expect_rejection(Pull(position, b"", may_wait=True), "was revoked")
 
 
-async def test_recorded_response_is_not_accepted_for_a_later_request(peer, monkeypatch):
+async def test_replayed_response_is_not_accepted_for_a_later_request(peer, monkeypatch):
     await peer.send(peer.activation)
     recorded, post = [], LinkClient._post
 

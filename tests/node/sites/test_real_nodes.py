@@ -42,7 +42,7 @@ def list_names(sites, site):
     return set(replies[-1].data["keys"])
 
 
-def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothing_leaks(tmp_path):
+def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_full_copy_or_leak(tmp_path):
     east, west = (Cluster(tmp_path / name, seal=SHAMIR, environment=PATIENT) for name in ("east", "west"))
     with running_sites(east, west) as sites:
         for relay in sites.relays.values():
@@ -81,14 +81,14 @@ def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothi
 
 
 @pytest.mark.parametrize("count", [200, pytest.param(20_000, marks=pytest.mark.slow)])
-def test_a_first_copy_under_writes_goes_from_raft_to_postgresql_and_back(tmp_path, postgres, count):
+def test_initial_full_copy_under_writes_works_from_raft_to_postgresql_and_back(tmp_path, postgres, count):
     east = Cluster(tmp_path / "east", 1, environment=PATIENT)
     copy_there_and_back(east, DatabaseCluster(tmp_path / "west", postgres.url, 1, table=f"vault_{uuid4().hex}"), count)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("database", ["mysql", "mariadb"])
-def test_a_first_copy_under_writes_goes_from_one_mysql_storage_to_another_and_back(tmp_path, database):
+def test_initial_full_copy_under_writes_works_from_one_mysql_storage_to_another_and_back(tmp_path, database):
     with running_database(database) as server:
         east, west = (DatabaseCluster(tmp_path / name, server.url, 2, table=name) for name in ("east", "west"))
         copy_there_and_back(east, west, 500)

@@ -34,7 +34,7 @@ async def reconnect(pair, primary):
     return await primary.read(LOST)
 
 
-async def test_five_switchovers_under_writes_lose_nothing_and_need_no_copy(pair):
+async def test_five_switchovers_under_writes_lose_no_write_and_need_no_full_copy(pair):
     await pair.link()
     versions, is_done = [], False
 
@@ -78,7 +78,7 @@ async def test_a_promotion_that_could_lose_writes_needs_force(pair):
     assert (status["timeline"], status["copies"]) == (2, 1)
 
 
-async def test_the_report_equals_the_lost_writes_and_the_old_primary_can_fail_back(pair):
+async def test_loss_report_equals_the_lost_writes_and_the_old_primary_can_fail_back(pair):
     east, west = pair.east, pair.west
     await east.request("update", "sys/namespaces/team")
     for mount in ("team/sys/mounts/kv", "sys/mounts/gone"):
@@ -155,7 +155,7 @@ async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_
     assert all(west.core.components.tokens.lookup(token) is not None for token in (parent, child))
 
 
-async def test_without_its_log_the_old_primary_reports_writes_but_is_not_exact(pair, monkeypatch):
+async def test_without_its_log_the_old_primary_reports_lost_writes_only_approximately(pair, monkeypatch):
     await pair.link()
     await pair.partition()
     await pair.east.request("update", "kv/data/new", data={"a": "b"})
@@ -169,7 +169,7 @@ async def test_without_its_log_the_old_primary_reports_writes_but_is_not_exact(p
     assert (report["exact"], report["changes"]) == (False, [{"path": "kv/new", "operation": "written"}])
 
 
-async def test_an_old_primary_that_restarts_within_reach_of_the_new_one_acknowledges_nothing(pair, monkeypatch):
+async def test_an_old_primary_that_restarts_connected_to_the_new_one_acknowledges_no_write(pair, monkeypatch):
     east, west = pair.east, pair.west
     await pair.link()
     await east.stop()

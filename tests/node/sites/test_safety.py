@@ -77,7 +77,7 @@ async def test_a_switchover_waits_for_a_slow_primary(pair, monkeypatch):
     assert (await pair.west.dr("secondary/promote")).data["exact"]
 
 
-async def test_a_merged_loss_report_is_kept_but_not_offered_again(pair):
+async def test_a_merged_loss_report_is_kept_but_not_sent_again(pair):
     east, west = pair.east, pair.west
     await pair.link()
     await pair.partition()
@@ -101,7 +101,7 @@ async def test_a_namespace_that_arrived_in_a_full_copy_is_served(pair):
     assert await pair.west.read("team/kv/a") == {"a": "b"}
 
 
-async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
+async def test_replacing_a_replication_link_invalidates_its_old_keys_without_a_full_copy(pair):
     east, west = pair.east, pair.west
     await pair.link()
     [old] = west.core.replication.store.state.links.values()
@@ -113,7 +113,7 @@ async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
 
 
-async def test_a_new_link_does_not_report_the_primarys_encryption_count_back_to_it(pair):
+async def test_new_replication_link_does_not_report_the_primarys_encryption_count_back_to_it(pair):
     east, west = pair.east, pair.west
     await pair.link()
     barrier = east.store.barrier
@@ -124,7 +124,7 @@ async def test_a_new_link_does_not_report_the_primarys_encryption_count_back_to_
     assert barrier.keyring.status().encryptions < 2_000_000
 
 
-async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_site(pair):
+async def test_the_runbook_for_a_compromised_node_invalidates_the_keys_of_either_site(pair):
     east, west = pair.east, pair.west
     assert await east.rekey() == []
     await pair.link()
@@ -152,7 +152,7 @@ async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_s
     assert await east.rekey() == [warning]
 
 
-async def test_each_role_rejects_the_actions_of_the_other_roles(pair):
+async def test_each_replication_mode_rejects_the_operations_of_the_other_modes(pair):
     await pair.link()
     north, token = await pair.add_site("north"), await pair.issue_token(pair.east, "unused")
     of_primary = ("primary/demote", "primary/secondary-token", "primary/revoke-secondary", "primary/disable")
@@ -170,7 +170,7 @@ async def test_each_role_rejects_the_actions_of_the_other_roles(pair):
     assert [site.core.replication.store.state for site in pair.sites] == before
 
 
-async def test_secondary_neither_serves_reads_nor_is_promoted_before_its_first_copy(pair):
+async def test_secondary_neither_serves_reads_nor_is_promoted_before_its_initial_full_copy(pair):
     east, west = pair.east, pair.west
     await east.dr("primary/enable")
     await west.dr("secondary/config", serve_reads=True)
@@ -218,7 +218,7 @@ async def test_promotion_without_the_last_writes_of_a_demoted_primary_needs_forc
     assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
 
 
-async def test_forced_promotion_beside_a_writable_primary_is_not_exact(pair):
+async def test_forced_promotion_while_the_primary_is_writable_is_not_reported_as_lossless(pair):
     await pair.link()
     assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
     await pair.until(lambda: pair.east.phase == "fenced")
@@ -236,7 +236,7 @@ async def test_demoted_primary_with_unshipped_writes_is_fenced_instead_of_follow
     assert east.phase == "fenced"
 
 
-async def test_secondary_saves_its_state_and_copies_again_when_it_follows_a_promoted_sibling(pair):
+async def test_secondary_saves_its_state_and_takes_a_new_full_copy_when_it_follows_a_promoted_sibling(pair):
     east, west = pair.east, pair.west
     await pair.link()
     north = await pair.add_site("north")

@@ -56,7 +56,7 @@ async def test_no_local_record_leaves_the_primary(pair, monkeypatch):
     assert [key for key in pair.east.read_records(is_shared=False) if key in shipped] == []
 
 
-async def test_a_copy_of_many_parts_under_writes_converges(pair, monkeypatch):
+async def test_full_copy_of_many_chunks_converges_under_writes(pair, monkeypatch):
     monkeypatch.setattr(sender, "COPY_PART_BYTES", 1)
     for number in range(6):
         await pair.east.request("update", f"kv/data/{number}", data={"value": "x" * 200_000})
@@ -68,7 +68,7 @@ async def test_a_copy_of_many_parts_under_writes_converges(pair, monkeypatch):
     assert (await pair.west.read("sys/replication/dr/status"))["copies"] == 1
 
 
-async def test_a_restore_on_the_primary_keeps_the_link_and_causes_a_copy(pair):
+async def test_a_restore_on_the_primary_keeps_the_link_and_causes_a_full_copy(pair):
     east, west = pair.east, pair.west
     snapshot = await save_snapshot(east)
     await pair.link()
@@ -166,7 +166,7 @@ async def test_key_holders_of_the_secondary_get_a_token_for_its_replication_path
     assert "invalid token" in str(await west.expect_error("read", "sys/replication/dr/lost", token=token))
 
 
-async def test_metrics_show_the_role_the_position_and_the_lag(pair):
+async def test_metrics_show_the_replication_mode_position_and_lag(pair):
     await pair.link()
     east, west = (site.core.components.metrics.render("prometheus", "").body.decode() for site in pair.sites)
     assert "vault_replication_wal_last_dr_wal" in east

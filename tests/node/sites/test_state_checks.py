@@ -100,7 +100,7 @@ def test_only_a_running_or_demoted_primary_is_superseded_and_only_by_a_later_tim
         (Phase.DEMOTED, replace(SECOND, is_exact=False), Phase.FENCED),
     ],
 )
-async def test_site_follows_without_a_copy_only_after_a_switchover_to_that_peer(phase, latest, expected):
+async def test_site_follows_without_a_full_copy_only_after_a_switchover_to_that_peer(phase, latest, expected):
     site = create_site(phase)
     await observe_peer(site, LINK, build_view(FIRST, latest))
     state = site.store.state
@@ -139,7 +139,7 @@ async def test_activation_deletes_the_secret_and_keeps_the_operators_ca():
 
 
 @pytest.mark.parametrize(("merged", "offered"), [("current", ""), ("earlier", "current")])
-async def test_loss_report_is_offered_until_the_peer_has_merged_that_report(merged, offered):
+async def test_loss_report_is_resent_until_the_peer_has_merged_that_report(merged, offered):
     site = create_site(Phase.FENCED, own_report="current")
     await LinkServer(site, None)._dispatch(LINK, LinkRequest(b"", b"", build_view(), Announce(merged)))
     assert site.store.state.own_report == offered
@@ -168,7 +168,7 @@ def test_primary_is_restricted_while_it_starts_or_knows_of_a_later_timeline(is_s
     assert gate.is_restricted == (is_starting or knows_later_timeline)
 
 
-async def test_former_primary_serves_no_reads_of_its_own_records_during_its_copy():
+async def test_former_primary_serves_no_reads_of_its_own_records_during_its_full_copy():
     gate = create_gate(create_site(Phase.COPYING, serves_reads=True))
     gate.set_starting(is_starting=False)
     with pytest.raises(BadRequest, match="path disabled"):
@@ -211,14 +211,14 @@ SHIPMENT = Shipment("commands", position=Position("west", 5), is_complete=True, 
 
 
 @pytest.mark.parametrize("is_complete", [False, True])
-async def test_only_a_shipment_that_reaches_the_end_of_the_log_makes_a_secondary_fresh(is_complete):
+async def test_only_a_shipment_that_reaches_the_end_of_the_log_resets_the_staleness_of_a_secondary(is_complete):
     site = create_site(Phase.STREAMING)
     await pull(site, replace(SHIPMENT, is_complete=is_complete))
     assert site.store.progress == Progress(SHIPMENT.position, NOW if is_complete else 0.0)
     assert math.isfinite(site.current_at) == is_complete
 
 
-async def test_freshness_counts_from_when_the_pull_was_sent(monkeypatch):
+async def test_staleness_is_measured_from_when_the_pull_was_sent(monkeypatch):
     site, times = create_site(Phase.STREAMING), [1.0]
     monkeypatch.setattr("strongroom_node.sites.receiver.time", SimpleNamespace(monotonic=lambda: times[-1]))
     await pull(site, SHIPMENT, lambda: times.append(2.0))

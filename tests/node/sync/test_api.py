@@ -148,7 +148,7 @@ async def test_a_version_is_unsynced_at_its_deletion_time(synced, node, store):
     assert (await synced.settle(1), store.read_values()) == (["UNSYNCED"], {})
 
 
-async def test_remote_secrets_follow_their_mount_through_the_trash(synced, node, store):
+async def test_remote_secrets_are_unsynced_and_resynced_when_their_mount_is_trashed_and_restored(synced, node, store):
     await node.request("delete", "sys/mounts/kv")
     assert (await synced.settle(60), store.read_values()) == (["UNSYNCED"], {})
     await node.request("update", "sys/trash/mounts/kv")

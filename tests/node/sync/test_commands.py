@@ -73,7 +73,7 @@ async def test_secrets_are_added_shown_and_removed_and_one_failure_does_not_stop
 
 
 @pytest.mark.parametrize(("flag", "copies"), [("-purge", []), ("-keep-copies", ["app"])])
-async def test_destination_with_secrets_is_deleted_only_with_a_choice_for_their_copies(
+async def test_destination_with_secrets_is_deleted_only_with_a_choice_to_keep_or_purge_the_remote_secrets(
     cli, synced, store, monkeypatch, flag, copies
 ):
     monkeypatch.setattr(task, "RESPONSE_WAIT_SECONDS", 0)

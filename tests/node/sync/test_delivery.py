@@ -44,7 +44,7 @@ async def test_new_tags_reach_existing_secrets(synced, node, store):
     assert tags["hashicorp_vault" if store.type == "gcp-sm" else "hashicorp:vault"] == ""
 
 
-async def test_each_key_is_a_secret_once_the_association_is_set_again(synced, node, store):
+async def test_secret_key_granularity_applies_once_the_association_is_set_again(synced, node, store):
     template = "{{ .SecretPath }}-{{ .SecretKey }}"
     await node.request("patch", synced.path, granularity="secret-key", secret_name_template=template)
     await synced.write("app", user="web", ports=[1, 2])
@@ -198,7 +198,7 @@ async def test_azure_accepts_tags_of_up_to_512_characters(synced, node, store):
 
 
 @only("azure-kv")
-async def test_azure_leaves_a_disabled_secret_until_it_is_enabled(synced, store):
+async def test_azure_does_not_update_a_disabled_secret_until_it_is_enabled(synced, store):
     store.vault.secrets["app"].is_enabled = False
     await synced.write("app", n=2)
     assert (await synced.settle(), store.read_values()) == (["CLIENT_SIDE_ERROR"], {"app": '{"n":1}'})

@@ -20,7 +20,7 @@ async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(
 
 
 @pytest.mark.integration
-async def test_converted_cluster_is_held_and_returns_the_report_of_the_command(tmp_path):
+async def test_converted_cluster_is_on_hold_and_returns_the_report_of_the_command(tmp_path):
     storage = SourceStorage()
     storage.mount("scheduler/", "alicloud")
     async with taken_over(storage, tmp_path, hold=True) as node:
@@ -68,7 +68,7 @@ async def test_status_metric_and_log_show_the_hold_until_the_activation(node):
     await node.core.components.hold.warn_until_activated()
 
 
-async def test_releases_without_the_hold_refuse_converted_file_storage(tmp_path, monkeypatch):
+async def test_releases_without_the_takeover_hold_reject_converted_file_storage(tmp_path, monkeypatch):
     async with taken_over(SourceStorage(), tmp_path, hold=True):
         pass
     (path,) = tmp_path.glob("*/data")

@@ -160,7 +160,7 @@ async def test_search_and_watch_reveal_only_what_the_token_can_list_or_read(case
     assert min(counts.values()) > 100, counts
 
 
-async def test_move_and_copy_do_only_what_the_token_can_do_by_hand(case):
+async def test_move_and_copy_do_only_what_the_token_can_do_with_ordinary_requests(case):
     await case.reset_secrets()
     transfers = 0
     for _ in range(140):
@@ -187,7 +187,7 @@ async def test_move_and_copy_do_only_what_the_token_can_do_by_hand(case):
     assert 30 < transfers < 110
 
 
-async def test_undo_does_only_what_the_token_can_do_by_hand(case):
+async def test_undo_does_only_what_the_token_can_do_with_ordinary_requests(case):
     await case.reset_secrets()
     counts = Counter()
     for _ in range(120):
@@ -248,7 +248,7 @@ async def test_audit_search_returns_exactly_the_entries_without_a_deny(tmp_path)
         assert hidden_count > 30
 
 
-async def test_lease_owners_shows_and_revokes_only_what_the_token_can_by_hand(case):
+async def test_lease_owners_shows_and_revokes_only_what_the_token_can_with_ordinary_requests(case):
     node, counts = case.node, Counter()
     await node.request("update", "sys/mounts/ssh", type="ssh")
     await node.request("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")

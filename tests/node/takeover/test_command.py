@@ -34,7 +34,7 @@ def test_storage_is_written_only_with_consent_to_each_omission(command, storage,
     assert "is not empty" in command("-yes")[2]
 
 
-def test_wrong_keys_and_damaged_snapshots_leave_the_storage_empty(command, storage, tmp_path):
+def test_wrong_keys_and_corrupt_snapshots_leave_the_storage_empty(command, storage, tmp_path):
     files = storage.build_files()
     snapshot = pack_snapshot(files)
     del storage.records[max(storage.records)]
@@ -140,7 +140,7 @@ def test_recovery_keys_become_unseal_keys_without_a_seal(command, storage, tmp_p
 
 
 @pytest.mark.slow
-def test_mysql_source_fills_a_postgresql_target_once(command, storage, mariadb):
+def test_mysql_source_is_converted_into_a_postgresql_target_only_once(command, storage, mariadb):
     rows = ",".join(f"('{key}', X'{value.hex()}')" for key, value in storage.records.items())
     table = "CREATE TABLE takeover.vault (vault_key varbinary(3072) PRIMARY KEY, vault_value mediumblob)"
     mariadb.sql("CREATE DATABASE takeover", table, f"INSERT INTO takeover.vault VALUES {rows}")

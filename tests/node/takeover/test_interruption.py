@@ -67,7 +67,9 @@ def test_failure_of_the_last_write_leaves_the_directory_empty(command, tmp_path,
     assert [path.name for path in (tmp_path / "data").iterdir()] == ["lock"]
 
 
-def test_directory_of_a_crash_is_rejected_by_a_server_and_accepted_again(command, storage, tmp_path, monkeypatch):
+def test_directory_left_by_a_crash_is_rejected_by_a_server_and_reusable_for_a_takeover(
+    command, storage, tmp_path, monkeypatch
+):
     crashes = []
 
     def copy_and_sync(path, sync=transfer.sync_directory):

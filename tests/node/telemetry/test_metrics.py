@@ -151,7 +151,7 @@ def test_lifetimes_fall_into_vaults_buckets(seconds, label):
     assert choose_ttl_bucket(seconds) == label
 
 
-def test_a_request_is_cheap_to_count():
+def test_recording_request_metrics_is_fast():
     metrics = Metrics()
     seconds = min(timeit.repeat(lambda: metrics.request(0.001, "secret/", "read"), number=1000, repeat=20)) / 1000
     assert seconds < 1e-5  # typically under 1 us; the margin is for busy machines

@@ -96,7 +96,7 @@ def test_number_of_series_is_bounded():
     assert series.get(3) is series.by_key[3]
 
 
-def test_an_observation_is_cheap():
+def test_recording_an_observation_is_fast():
     observe = Summary().observe
     seconds = min(timeit.repeat(lambda: observe(0.5), number=2000, repeat=20)) / 2000
     assert seconds < 5e-6  # typically 0.2 us; the margin is for busy machines

@@ -94,7 +94,7 @@ async def test_loop_without_a_stall_is_not_reported(stall_watchdog, monkeypatch)
     assert stall_watchdog.stalls == []
 
 
-def test_log_is_limited_but_admits_a_much_longer_stall():
+def test_stall_logging_is_rate_limited_except_for_a_much_longer_stall():
     limit = LogLimit()
     assert [limit.admit(1.0, 0.2) for _ in range(LINES_PER_WINDOW_MAX + 2)] == [0] * LINES_PER_WINDOW_MAX + [None] * 2
     assert [limit.admit(2.0, seconds) for seconds in (0.39, 0.4, 0.7)] == [None, 3, None]

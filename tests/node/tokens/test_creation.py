@@ -57,7 +57,7 @@ def test_policies_are_a_subset_unless_sudo():
     assert draft_entry(TokenRequest(policies=("c",)), is_sudo=True).policies == ("c", "default")
 
 
-def test_default_is_passed_on_only_by_a_parent_that_has_it():
+def test_default_policy_is_passed_on_only_by_a_parent_that_has_it():
     parent = TokenEntry(key="hp", policies=("a",))
     assert draft_entry(TokenRequest(policies=("a",)), parent).policies == ("a",)
     assert expect_rejection(TokenRequest(policies=("default",)), parent) == "child policies must be subset of parent"
@@ -105,7 +105,7 @@ def test_orphan_inherits_neither_entity_nor_bound_cidrs():
     assert (entry.entity_id, entry.bound_cidrs) == ("", ())
 
 
-def test_root_token_expires_only_with_a_ttl_and_cannot_shed_it():
+def test_root_token_expires_only_with_a_ttl_and_cannot_create_a_non_expiring_child():
     entry = draft_entry(parent=ROOT, is_sudo=True)
     assert (entry.creation_ttl, entry.expire_time, entry.renewable) == (0.0, 0.0, False)
     entry = draft_entry(TokenRequest(ttl=60), ROOT, is_sudo=True)
@@ -256,7 +256,7 @@ def test_negative_or_malformed_field_is_rejected(fields, message):
     assert caught.value.messages == (message,)
 
 
-def test_lease_is_an_old_name_of_ttl():
+def test_lease_field_is_a_deprecated_alias_of_ttl():
     assert parse_token_request(Request(Operation.UPDATE, "x", fields={"lease": "10m"})).ttl == 600
     assert parse_token_request(Request(Operation.UPDATE, "x", fields={"lease": "10m", "ttl": "5"})).ttl == 5
 
@@ -266,7 +266,9 @@ names = st.sets(st.sampled_from(["a", "b", "c", "root", "default", "response-wra
 
 @pytest.mark.integration
 @given(names, names, st.booleans(), st.booleans(), st.sampled_from(["", "service", "batch"]))
-def test_without_sudo_no_child_has_more_than_its_parent(parent_policies, requested, no_default, renewable, kind):
+def test_without_sudo_no_child_has_more_privileges_than_its_parent(
+    parent_policies, requested, no_default, renewable, kind
+):
     parent = TokenEntry(key="hp", policies=tuple(parent_policies - {"response-wrapping"}))
     request = TokenRequest(policies=tuple(requested), no_default_policy=no_default, renewable=renewable, type=kind)
     try:
@@ -313,11 +315,11 @@ def test_disallowed_policy_is_not_inherited_from_the_parent():
     assert expect_rejection(TokenRequest(), role=role) == 'token policy "b" is disallowed by this role'
 
 
-def test_parent_without_default_gets_no_default_for_a_child_that_inherits():
+def test_child_does_not_inherit_the_default_policy_from_a_parent_without_it():
     assert draft_entry(parent=TokenEntry(key="hp", policies=("a",))).policies == ("a",)
 
 
-def test_no_parent_does_not_orphan_a_token_of_a_non_orphan_role():
+def test_no_parent_option_does_not_orphan_a_token_of_a_non_orphan_role():
     assert draft_entry(TokenRequest(no_parent=True), role=TokenRole(name="r"), is_sudo=True).parent == "hp"
 
 

@@ -34,7 +34,7 @@ def count_orphan_records(harness, tokens):
     return range(4 * tokens)
 
 
-async def test_revoke_orphan_spares_the_children(harness):
+async def test_revoke_orphan_does_not_revoke_the_children(harness):
     tokens = await create_tree(harness, [None, 0, 1, 0])
     await harness.tokens.revoke_orphan(tokens[0][1].key)
     assert list_valid(harness, tokens) == [1, 2, 3]

@@ -20,7 +20,7 @@ LIMITS = TTLLimits(768 * HOUR, 768 * HOUR)
 NOW = 1_700_000_000.25
 
 
-def test_increment_precedes_ttl_which_precedes_the_mount_default():
+def test_increment_overrides_ttl_which_overrides_the_mount_default():
     assert compute_ttl(RequestedTTL(increment=60, ttl=120), LIMITS, NOW, NOW).ttl == 60
     assert compute_ttl(RequestedTTL(ttl=120), LIMITS, NOW, NOW).ttl == 120
     assert compute_ttl(RequestedTTL(), TTLLimits(HOUR, 2 * HOUR), NOW, NOW).ttl == HOUR

@@ -43,7 +43,7 @@ def test_any_encrypted_claims_are_rejected_or_expire(claims):
     assert token is None or token.entry.expire_time > 0
 
 
-def test_batch_token_with_any_flipped_bit_or_cut_short_is_rejected():
+def test_batch_token_is_rejected_if_truncated_or_any_bit_is_flipped():
     frame = decode_base64url(build_batch_token(STORAGE)[4:])
     variants = [(int.from_bytes(frame) ^ 1 << bit).to_bytes(len(frame)) for bit in range(8 * len(frame))]
     variants += [frame[:length] for length in range(len(frame))]

@@ -62,7 +62,7 @@ async def test_the_leases_of_a_guest_do_not_name_it(node, token_type):
     assert [owner["name"] for owner in owners] == ["token of an ancestor namespace"]
 
 
-async def test_a_change_that_reaches_into_a_child_is_not_reported_as_safe(node):
+async def test_policy_change_that_affects_a_child_namespace_is_not_reported_as_safe(node):
     text = rule("a/kv/*", "read")
     await send(node, "read", "a/kv/of-a", await create_token(node, "", text, "app"))
     for proposal, effects in ((rule("a/kv/other", "read"), ["unknown"]), (text + rule("secret/*", "read"), [])):

@@ -56,7 +56,7 @@ async def test_counters_hold_no_credential_and_no_private_name(node):
     assert {key.path for key in totals if key.caller == ANONYMOUS} == {"auth/up/login/", "secret/data/"}
 
 
-async def test_a_full_table_counts_by_mount(node, monkeypatch):
+async def test_full_counter_table_aggregates_by_mount(node, monkeypatch):
     monkeypatch.setattr(counting, "COUNTERS_MAX", 4)
     for number in range(10):
         await node.expect_error("read", f"secret/data/{number}")

@@ -26,7 +26,7 @@ COUNTERS = st.lists(st.tuples(KEYS, TOTALS), max_size=30)
 
 
 @given(COUNTERS, st.integers(0, 10))
-def test_a_full_table_counts_by_mount_and_loses_no_request(counters, size_max):
+def test_full_counter_table_aggregates_by_mount_and_loses_no_request(counters, size_max):
     table = CounterTable(size_max)
     table.add(counters)
     assert sum(key.kind is PathKind.EXACT for key in table.totals) <= size_max
@@ -50,7 +50,7 @@ def test_malformed_chunks_are_rejected(packed):
 
 
 @given(st.sampled_from([MINUTE, HOUR, DAY]), st.integers(0, 5 * DAY))
-def test_the_last_hour_keeps_its_minutes_and_the_last_day_its_hours(resolution, time):
+def test_last_hour_keeps_minute_resolution_and_last_day_keeps_hourly_resolution(resolution, time):
     now, name = 5 * DAY, RecordName(resolution, time - time % resolution, "id")
     assert parse_record_name(name.key) == name
     merges = plan_merges([name], now)

@@ -251,7 +251,7 @@ def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
 @pytest.mark.parametrize(
     ("release", "secret_count", "namespace_count"), [("3d9ad31", 2, 1), ("7ce299e", 2, 1), ("64e7ff1", 3, 3)]
 )
-def test_a_released_snapshot_with_every_engine_boots_without_a_connection(
+def test_snapshot_of_an_earlier_release_with_every_engine_boots_without_a_connection(
     verify, release, secret_count, namespace_count
 ):
     directory = RELEASES / release

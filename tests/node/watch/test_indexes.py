@@ -99,7 +99,7 @@ async def test_a_listing_can_be_watched_exactly_if_it_can_be_listed(node, rule, 
     assert is_denied == isinstance(listed, Exception) == (not is_allowed)
 
 
-async def test_large_listings_are_left_to_polling(node, monkeypatch):
+async def test_large_listings_cannot_be_watched_and_must_be_polled(node, monkeypatch):
     monkeypatch.setattr(indexes, "LISTING_NAMES_MAX", 2)
     monkeypatch.setattr(endpoint, "KEYS_MAX", 4)
     for path in ("a/1", "a/2", "a/3", "b/1", "b/2", "c/1"):
@@ -109,7 +109,7 @@ async def test_large_listings_are_left_to_polling(node, monkeypatch):
     assert result["refused"] == dict.fromkeys(("v1/a/", "v1/c/"), "cannot be watched")
 
 
-async def test_an_impossible_name_rejects_only_its_path(node):
+async def test_invalid_name_rejects_only_its_path(node):
     await node.request("update", "sys/mounts/db", type="database")
     paths = ("v1/" + "a" * 600, "v1/" + "a" * 600 + "/", "db/static-creds/a b", "db/creds/app")
     result = await watch(node, paths=dict.fromkeys((*paths, "v1/a")))

@@ -78,7 +78,7 @@ async def test_kv_v1_secret_can_be_watched(node):
 
 
 @pytest.mark.integration
-async def test_long_policies_that_change_end_the_watch(node):
+async def test_change_of_a_large_policy_ends_the_watch(node):
     """The next watch compiles them. Doing so in the checking loop would block all requests."""
     long_policy = READER + "".join(f'path "x/{number}" {{ capabilities = ["read"] }}' for number in range(1000))
     await node.policy("reader", long_policy)
@@ -130,7 +130,7 @@ async def test_invalid_watches_are_rejected(node):
     assert isinstance(await node.expect_error("update", "sys/watch", "hvs.none", paths={"a": 0}), PermissionDenied)
 
 
-async def test_a_token_has_limited_watches_and_each_slot_is_released(node):
+async def test_watches_per_token_are_limited_and_each_slot_is_released(node):
     tasks = [await start_watch(node, **{"secret/data/none": 0}) for _ in range(WATCHES_PER_TOKEN_MAX)]
     with pytest.raises(TooManyRequests):
         await watch(node, **{"secret/data/none": 0})
@@ -196,7 +196,7 @@ async def test_a_large_body_and_a_long_path_are_rejected(node):
     assert (await watch(node, **{path: 0}))["refused"] == {path: "cannot be watched"}
 
 
-async def test_the_paths_of_all_watches_have_one_budget(node, monkeypatch):
+async def test_paths_of_all_watches_share_one_limit(node, monkeypatch):
     monkeypatch.setattr(registry, "PATH_CHARACTERS_MAX", len("secret/data/none"))
     task = await start_watch(node, secret__data__none=0)
     with pytest.raises(TooManyRequests, match="size limit"):

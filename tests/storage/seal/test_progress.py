@@ -132,7 +132,7 @@ def test_backup_groups_shares_by_pgp_fingerprint():
     assert group_by_fingerprint(["f", "g", "f"], [b"\x01", b"\x02", b"\x03"]) == {"f": ["01", "03"], "g": ["02"]}
 
 
-def test_share_is_a_duplicate_whatever_its_position_and_whether_or_not_it_was_vouched():
+def test_share_is_a_duplicate_regardless_of_its_position_and_authentication():
     generation = RootGeneration("n")
     for share, is_vouched in ((b"a", False), (b"b", True), (b"c", True)):
         generation.offer("n", share, 5, is_authenticated=is_vouched)
@@ -142,7 +142,7 @@ def test_share_is_a_duplicate_whatever_its_position_and_whether_or_not_it_was_vo
                 generation.offer("n", share, 5, is_authenticated=is_vouched)
 
 
-def test_vouched_shares_survive_a_mixed_set_and_are_wiped_after_their_own():
+def test_authenticated_shares_survive_a_mixed_attempt_and_are_wiped_once_they_reach_the_threshold():
     progress = RekeyProgress(REKEY_PARAMETERS, "n")
     assert progress.offer("n", b"a", 2, is_authenticated=True) is None
     assert progress.offer("n", b"forged", 2) == [b"forged", b"a"]

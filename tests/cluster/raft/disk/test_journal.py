@@ -210,7 +210,7 @@ def no_vote_store_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("no_vote_store_reserve")
-def test_entries_wait_in_order_until_there_is_space() -> None:
+def test_entries_stay_queued_in_order_until_disk_space_is_free() -> None:
     journal, storage = create_limited_journal(2)
     for index in range(1, 6):
         journal.add(b"\x00", index, 1)
@@ -355,7 +355,7 @@ def test_trimming_keeps_unapplied_entries_and_the_last_committed_membership(tmp_
     assert journal.latest_members == (2, b"committed")
 
 
-def test_vote_in_a_term_that_was_entered_without_one_survives_a_restart(tmp_path: Path) -> None:
+def test_vote_that_is_cast_after_the_term_was_persisted_survives_a_restart(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     journal.setCurrentTerm(4, None)
     journal.setCurrentTerm(4, "n2")

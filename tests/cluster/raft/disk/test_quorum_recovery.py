@@ -150,7 +150,7 @@ def test_recovery_resumes_after_a_crash_at_any_step(tmp_path: Path, monkeypatch:
     assert not (tmp_path / "peers.json").exists()
 
 
-def test_recovery_ends_when_the_store_has_a_newer_membership(tmp_path: Path) -> None:
+def test_quorum_recovery_completes_when_the_store_has_a_newer_membership(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
     begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     members = load_quorum_recovery(tmp_path, OLD).members

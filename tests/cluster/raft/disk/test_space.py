@@ -234,7 +234,7 @@ def test_no_write_is_accepted_until_an_abandoned_proposal_is_applied() -> None:
     assert write(node) is not None
 
 
-def test_leader_rejects_writes_but_stays_when_too_many_followers_are_full() -> None:
+def test_leader_rejects_writes_but_keeps_leadership_when_too_many_followers_have_full_disks() -> None:
     world = calm()
     leader = wait_for_leader(world)
     for node in list_other_nodes(world, leader):
@@ -258,7 +258,7 @@ def test_leader_rejects_writes_but_stays_when_too_many_followers_are_full() -> N
 
 
 @pytest.mark.integration
-def test_full_follower_does_not_block_commits_and_catches_up() -> None:
+def test_follower_with_a_full_disk_does_not_block_commits_and_catches_up() -> None:
     world = calm()
     leader = wait_for_leader(world)
     full = list_other_nodes(world, leader)[0]
@@ -280,7 +280,7 @@ def test_full_follower_does_not_block_commits_and_catches_up() -> None:
     assert not leader.core.configuration.progress[full.name].is_full
 
 
-def test_full_follower_does_not_become_leader() -> None:
+def test_follower_with_a_full_disk_does_not_become_leader() -> None:
     world = calm()
     old_leader = wait_for_leader(world)
     full, other = list_other_nodes(world, old_leader)
@@ -310,7 +310,7 @@ def test_leader_that_cannot_write_its_first_entry_steps_down() -> None:
     assert second.core.space.is_full
 
 
-def test_unwritten_entries_of_a_full_node_do_not_block_an_election() -> None:
+def test_unwritten_entries_of_a_node_with_a_full_disk_do_not_block_an_election() -> None:
     """The leader crashes. One follower has its last entries only in memory, and the other does not have them."""
     world = calm()
     old_leader = wait_for_leader(world)
@@ -373,7 +373,7 @@ def test_leader_steps_down_even_if_the_higher_term_cannot_be_persisted() -> None
 
 
 @pytest.mark.integration
-def test_snapshot_is_not_resent_continuously_to_a_full_follower() -> None:
+def test_snapshot_is_not_resent_continuously_to_a_follower_with_a_full_disk() -> None:
     world = calm(trailing=5)
     leader = wait_for_leader(world)
     follower = list_other_nodes(world, leader)[0]

@@ -273,7 +273,7 @@ async def fill_through_leader(cluster, count: int, start: int = 0) -> RaftStore:
 @pytest.mark.integration
 @pytest.mark.parametrize("is_store_lost", [False, True])
 @pytest.mark.parametrize("loss", LOSSES)
-async def test_real_follower_recovers_from_journal_loss(cluster, loss: str, is_store_lost: bool) -> None:
+async def test_follower_with_a_real_store_recovers_from_journal_loss(cluster, loss: str, is_store_lost: bool) -> None:
     await start_cluster(cluster)
     leader = await fill_through_leader(cluster, 60)
     name, third = (name for name, store in cluster.stores.items() if store is not leader)
@@ -344,7 +344,7 @@ def test_watermark_of_missing_entries_is_not_lowered_until_the_log_reaches_it(tm
     assert not watermark.is_missing
 
 
-def test_node_that_lacks_acknowledged_entries_grants_no_vote_and_does_not_take_over() -> None:
+def test_node_that_lacks_acknowledged_entries_grants_no_vote_and_does_not_campaign() -> None:
     paused = PausedCluster()
     node, candidate = paused.followers
     node.journal.acknowledged.is_missing = True

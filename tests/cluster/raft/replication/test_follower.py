@@ -91,7 +91,7 @@ def test_snapshot_commits_a_log_entry_only_if_its_term_matches(paused):
     assert follower.journal.last_index == paused.index + 2
 
 
-def test_entries_are_cut_off_at_a_restore_whose_state_is_not_staged(paused):
+def test_follower_stops_appending_at_a_restore_entry_whose_state_is_not_staged(paused):
     follower = paused.followers[0]
     restore = bytes([KIND_RESTORE]) + bytes(STAGE_ID_BYTES)
     entries = tuple((data, index, paused.term) for index, data in enumerate((ENTRY, restore, ENTRY), paused.index + 1))

@@ -61,7 +61,7 @@ def test_removed_node_is_not_sent_its_removal_before_that_is_committed():
     assert leader.configuration.may_send(removed.name)
 
 
-def test_leadership_is_not_transferred_to_a_learner_a_stranger_or_a_disconnected_voter():
+def test_leadership_is_not_transferred_to_a_learner_a_non_member_or_a_disconnected_voter():
     paused = PausedCluster(learners=1)
     offline, online = paused.followers
     paused.leader.on_disconnected(offline.name)

@@ -41,7 +41,7 @@ def test_read_contacts_a_minimal_quorum_with_one_round_in_flight() -> None:
     assert results == [leader.raft.commit_index] * 2
 
 
-def test_read_is_confirmed_by_the_next_heartbeat_if_the_chosen_follower_is_silent() -> None:
+def test_read_is_confirmed_by_the_next_heartbeat_if_the_chosen_follower_is_unresponsive() -> None:
     world = calm()
     leader = elected(world)
     world.run_for(0.1)

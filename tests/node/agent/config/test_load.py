@@ -148,7 +148,7 @@ def test_no_secret_is_in_the_repr(load):
         ("40", 0o050, True),
     ],
 )
-def test_numeric_mode_is_the_usual_one_or_causes_a_warning(load, written, mode, is_doubtful):
+def test_numeric_file_mode_is_parsed_and_warns_if_it_looks_mistaken(load, written, mode, is_doubtful):
     template = f'template {{\n contents = "a"\n destination = "out"\n perms = {written}\n}}'
     loaded = load(with_sink(f'config = {{\n path = "a"\n mode = {written}\n}}') + template)
     assert (loaded.config.auto_auth.sinks[0].file.mode, loaded.config.templates[0].perms) == (mode, mode)

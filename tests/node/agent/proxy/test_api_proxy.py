@@ -120,7 +120,7 @@ async def test_requests_carry_the_latest_index_and_the_configured_namespace(app,
     assert sent == [(newer, "org/team")] * 2
 
 
-async def test_clients_own_index_is_kept_and_an_inconsistent_read_is_left_to_the_active_node(app, upstream):
+async def test_clients_own_index_is_kept_and_an_inconsistent_read_is_forwarded_to_the_active_node(app, upstream):
     latest, own = (base64.b64encode(b"v1:cluster:%d:0:00" % index).decode() for index in (10, 11))
     upstream.script("write", respond(X_Vault_Index=latest))
     upstream.script("read", fail(412), respond())

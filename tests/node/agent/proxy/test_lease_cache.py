@@ -132,7 +132,7 @@ async def test_entries_are_renewed_until_their_maximum_ttl(proxy, upstream, cloc
     await proxy.get_until("db/creds/a", lambda response: not is_hit(response), "parent")
 
 
-async def test_an_outage_does_not_extend_an_entry(proxy, upstream, clock):
+async def test_outage_does_not_extend_the_lifetime_of_a_cache_entry(proxy, upstream, clock):
     upstream.script("auth/token/renew-self", fail(503))
     await proxy.call(*REQUESTS["parent"])
     await clock.skip(200)
@@ -169,7 +169,7 @@ async def test_a_full_cache_still_forwards(proxy, monkeypatch, log):
     assert log.getvalue().count("the cache is full") == 1
 
 
-async def test_revocations_at_the_server_evict_too(app, rabbit):
+async def test_revocation_at_the_server_evicts_the_cache_entry(app, rabbit):
     path = mount_leases(app, rabbit)
     async with running_proxy(app, CACHE, AUTO_TOKEN) as proxy:
         lease_id = (await proxy.get(path)).json()["lease_id"]
@@ -190,7 +190,7 @@ async def test_revocations_at_the_server_evict_too(app, rabbit):
 
 
 @pytest.mark.parametrize("revocation", ["token", "accessor", "at the server", "revoke-orphan"])
-async def test_orphan_is_not_served_to_its_revoked_creator(app, revocation):
+async def test_orphan_token_is_not_served_to_its_revoked_creator(app, revocation):
     creator = app.root.call("PUT", "auth/token/create", {"ttl": "1h"}).json()["auth"]
     create = "PUT", "auth/token/create-orphan", {"policies": ["default"], "ttl": "1h"}, creator["client_token"]
     async with running_proxy(app, CACHE) as proxy:

@@ -71,7 +71,7 @@ async def test_leases_are_evicted_when_the_auto_auth_token_is_replaced(cache, to
     assert len(cache.list_records()) == count
 
 
-async def test_orphan_is_renewed_but_not_served_if_its_creator_is_revoked_during_the_request(clock):
+async def test_orphan_token_is_renewed_but_not_served_if_its_creator_is_revoked_during_the_request(clock):
     cache = create_cache(clock)
     await issue(cache, "auth/token/create-orphan", ORPHAN, lambda: cache.evict(Eviction("token", "auto")))
     assert cache.look_up("key") is None

@@ -75,7 +75,7 @@ async def test_tls_requires_a_client_certificate_and_reloads_its_own(app, tmp_pa
         await check("new", **identity)
 
 
-async def test_an_address_in_use_stops_the_start(app):
+async def test_address_in_use_fails_startup(app):
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(AgentFailed, match="already in use"):
         async with running_agent(app.configure(build_listener(free_port()), build_listener(taken.getsockname()[1]))):
             pass
@@ -84,13 +84,13 @@ async def test_an_address_in_use_stops_the_start(app):
 @pytest.mark.parametrize(
     ("address", "is_loop"), [("http://127.0.0.1:1", True), ("http://localhost:1", True), ("http://127.0.0.1:2", False)]
 )
-def test_a_proxy_cannot_be_its_own_server(tmp_path, address, is_loop):
+def test_proxy_rejects_its_own_listener_as_the_upstream_address(tmp_path, address, is_loop):
     (path := tmp_path / "proxy.hcl").write_text(build_listener(1))
     plan = load_plan(AgentOptions(config_paths=(str(path),), environ={"VAULT_ADDR": address}))
     assert ["is one of the listeners" in error for error in plan.errors] == [True] * is_loop
 
 
-def test_a_setting_of_server_listeners_is_reported(tmp_path):
+def test_server_only_listener_setting_is_reported(tmp_path):
     (path := tmp_path / "proxy.hcl").write_text(build_listener(1, "cors_enabled = true"))
     (notice,) = load_config([str(path)], {}, "proxy").notices
     assert "cors_enabled has an effect only in a server's listener" in str(notice)
@@ -132,7 +132,7 @@ async def test_pipelined_chunked_and_100_continue_requests_are_forwarded(app, up
     assert response.count(b"X-Team: shop") == 2
 
 
-async def test_silent_and_surplus_connections_are_closed(app, monkeypatch):
+async def test_idle_and_excess_connections_are_closed(app, monkeypatch):
     async with running_proxy(app, listener='http_read_header_timeout = "50ms"') as proxy:
         assert await exchange(proxy, b"GET /v1/") == b""
     monkeypatch.setattr(listener, "CONNECTIONS_MAX", 1)
@@ -157,7 +157,7 @@ async def test_metrics_and_quit_are_handled_by_the_agent(app):
         assert await proxy.running.task == 0
 
 
-async def test_a_stream_is_relayed_at_once_and_ends_with_its_client(app):
+async def test_a_stream_is_relayed_unbuffered_and_closes_when_its_client_disconnects(app):
     disconnected = []
 
     async def serve(reader, writer):

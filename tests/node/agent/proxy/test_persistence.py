@@ -37,7 +37,7 @@ def compare(first, second):
     return [one == other for one, other in zip(first, second, strict=True)]
 
 
-async def test_the_second_process_resumes_and_deletes_the_file(app, run_once):
+async def test_second_process_restores_the_persistent_cache_and_deletes_its_file(app, run_once):
     file = app.directory / FILE_NAME
     first = await run_once()
     assert stat.S_IMODE(file.stat().st_mode) == 0o600

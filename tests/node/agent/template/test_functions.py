@@ -20,7 +20,7 @@ CASES = load_cases()
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.error], ids=lambda case: case.name)
-def test_errors_have_the_messages_of_the_reference(case):
+def test_function_errors_match_the_reference_messages(case):
     assert normalize_error(str(render_or_fail(case.text, **case.settings))) == case.error
 
 

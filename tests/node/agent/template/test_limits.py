@@ -62,7 +62,7 @@ YAML_BOMB = "a0: &a0 [x]\\n" + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 30}]
     ],
     ids=lambda value: value[:50],
 )
-def test_amplification_stops_at_a_limit(text, reason):
+def test_template_output_amplification_is_limited(text, reason):
     with pytest.raises(TemplateError, match=reason):
         render(text)
 
@@ -76,12 +76,12 @@ def test_the_deepest_template_can_print_the_deepest_value():
 @pytest.mark.parametrize(
     "text", ["{{ range loop 9223372036854775807 }}{{ end }}", "{{ range 99 }}" * 9 + "{{ end }}" * 9]
 )
-def test_every_iteration_is_a_step(text):
+def test_every_loop_iteration_counts_against_the_step_budget(text):
     with pytest.raises(TemplateError, match="more than 1,000 steps"):
         Evaluator(parse(text, PURE_FUNCTIONS), PURE_FUNCTIONS, Budget(1000)).render()
 
 
-def test_a_regular_expression_is_linear_and_charged():
+def test_regular_expression_runs_in_linear_time_and_counts_against_the_budget():
     assert Regex("^(a+)+$", Budget(20_000)).matches("a" * 1000 + "!") is False
     with pytest.raises(FunctionError, match="more than 20,000 steps"):
         Regex("^(a+)+$", Budget(20_000)).matches("a" * 1_000_000 + "!")
@@ -111,7 +111,7 @@ def test_cheap_searches_are_not_charged_their_worst_case(text, output):
     ("pattern", "text", "output"),
     [(r"\B", "a€b", "a€b"), (r"\B", "€€", "<>€<>€<>"), ("(é)|(x)", "€é€x", "€<é>€<>"), ("é(.)", "é\udcff", "<\udcff>")],
 )
-def test_matches_start_and_end_between_characters(pattern, text, output):
+def test_regex_matches_do_not_split_a_multibyte_character(pattern, text, output):
     assert Regex(pattern, Budget()).replace_all(text, "<$1>") == output
 
 

@@ -12,7 +12,7 @@ from strongroom_node.agent.template.certificates import bundle_from_secret, pars
 from strongroom_node.agent.template.local import LocalError, load_local
 
 
-def test_a_link_cannot_leave_the_sandbox(tmp_path):
+def test_symlink_cannot_escape_the_sandbox(tmp_path):
     sandbox = tmp_path / "box"
     sandbox.mkdir()
     (sandbox / "inside").write_bytes(b"a\xff")
@@ -53,7 +53,7 @@ def test_a_failing_plugin_is_reported_without_its_arguments(program, timeout_sec
     assert "hunter2" not in str(raised.value)
 
 
-def test_a_bundle_is_found_again_in_the_file_that_it_was_rendered_to():
+def test_pem_bundle_is_parsed_back_from_its_rendered_file():
     root = trustme.CA()
     issuer = root.create_child_ca()
     leaf = issuer.issue_cert("a.example.com")

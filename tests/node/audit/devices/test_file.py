@@ -57,7 +57,7 @@ def is_rejected(directory, path, **options):
     return {entry: entry.lstat() for entry in directory.rglob("*")}.keys() == before.keys()
 
 
-def test_no_link_is_followed(directory, tmp_path):
+def test_symlinks_are_not_followed(directory, tmp_path):
     target = tmp_path / "target"
     (directory / "link").symlink_to(target)
     (directory / "inner").symlink_to(tmp_path)
@@ -92,7 +92,7 @@ def test_file_that_is_not_an_audit_log_is_never_written(directory):
     ],
     ids=["request", "auth", "error", "large"],
 )
-def test_log_of_vault_is_continued(directory, prefix, record):
+def test_existing_vault_audit_log_is_appended_to(directory, prefix, record):
     (directory / "a").write_text(f"{prefix}{record}\n")
     create_sink(directory, directory / "a", prefix=prefix).write(build_lines(1))
     assert (directory / "a").read_text().splitlines() == [prefix + record, prefix + build_lines(1)[0].decode()]

@@ -112,7 +112,7 @@ async def test_recreated_role_rejects_earlier_secret_ids(roles):
         await roles.login("web", secret_id)
 
 
-async def test_renewal_follows_the_role(roles):
+async def test_renewal_uses_the_current_role_settings(roles):
     await roles.role(token_ttl=60, token_max_ttl=120)
     token = TokenEntry(key="h", policies=("default",), meta={"role_name": "web"})
     request = Request(Operation.RENEW, "auth/token/renew-self", auth=token)

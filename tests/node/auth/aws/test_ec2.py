@@ -208,7 +208,7 @@ def _fields(request):
     return {"operation": request.operation, "path": request.path, "auth": request.auth}
 
 
-async def test_iam_role_neither_admits_nor_renews_an_instance(ec2, instance):
+async def test_iam_role_rejects_login_and_renewal_of_an_ec2_instance(ec2, instance):
     """An iam role need not bind an instance, so any instance would satisfy it."""
     proof = sign_pkcs7(build_document(instance))
     internal = (await login(ec2, proof, nonce="n")).internal

@@ -159,7 +159,7 @@ async def test_sts_role_is_assumed_for_its_account(mount, aws):
         await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/hugo")
 
 
-async def test_ec2_role_neither_admits_nor_renews_an_iam_principal(mount, aws):
+async def test_ec2_role_rejects_login_and_renewal_of_an_iam_principal(mount, aws):
     """An ec2 role binds no principal, so any AWS account would satisfy it."""
     await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*")
     keys = aws.make_user("ivy")

@@ -112,7 +112,7 @@ async def test_principals_and_groups_are_bound(node, azure, vm):
 
 
 @pytest.mark.parametrize("both", ["", "*"])
-async def test_a_role_for_the_whole_tenant_admits_no_login(node, azure, vm, both):
+async def test_role_that_matches_the_whole_tenant_rejects_every_login(node, azure, vm, both):
     bindings = {"bound_service_principal_ids": both, "bound_group_ids": both, "bound_resource_groups": "web"}
     assert "every login will fail" in (await node.request("update", "auth/azure/role/app", **bindings)).warnings[0]
     with pytest.raises(BadRequest, match="both cannot be empty"):
@@ -169,7 +169,7 @@ async def test_a_machine_outside_the_bindings_is_rejected(node, azure, permit, b
         await log_in(node, token, named[0], vm_name=named[1])
 
 
-async def test_token_of_a_deleted_machine_fails_against_its_recreation(node, azure, vm, permit):
+async def test_token_of_a_deleted_vm_is_rejected_for_a_recreated_vm(node, azure, vm, permit):
     permit(READ_VMS)
     await write_role(node, bound_resource_groups="web")
     azure.add_resource("web", VM, "web")
@@ -252,7 +252,7 @@ async def test_azure_failures_are_reported_with_their_cause(node, azure, vm, per
     assert azure.clock.sleeps == [1, 2, 4, 5]
 
 
-async def test_variables_supply_missing_settings(node, azure, vm, monkeypatch):
+async def test_environment_variables_supply_missing_settings(node, azure, vm, monkeypatch):
     await node.request("delete", "auth/azure/config")
     await write_role(node)
     with pytest.raises(BadRequest, match="tenant_id is required"):

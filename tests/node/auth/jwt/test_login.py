@@ -94,7 +94,7 @@ async def test_login_with_an_invalid_role_token_or_address_is_rejected(jwt_mount
         await jwt_mount.login(token, "far")
 
 
-async def test_renewal_follows_the_role(jwt_mount):
+async def test_renewal_uses_the_current_role_settings(jwt_mount):
     await jwt_mount.request("update", "role/dev", {"role_type": "jwt", "token_ttl": 60, "token_max_ttl": 120})
     request = Request(Operation.RENEW, "", auth=TokenEntry(key="h", policies=("default",), meta={"role": "dev"}))
     response = (await ENGINE.renew_login(jwt_mount.engine, request)).login

@@ -208,7 +208,7 @@ async def test_a_negative_page_size_disables_paging_and_reads_back(ldap):
 
 
 @pytest.mark.parametrize(("name", "other"), [("straße", "strasse"), ("οδος", "οδοσ")])
-async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkeypatch, name, other):
+async def test_spellings_that_the_directory_treats_as_equal_share_one_entity(slapd, monkeypatch, name, other):
     bind = Connection.bind  # OpenLDAP only lowercases; Active Directory applies case folding
     monkeypatch.setattr(
         Connection, "bind", lambda self, dn, password: bind(self, dn.replace(escape(other), escape(name)), password)

@@ -188,7 +188,7 @@ async def test_case_variants_share_one_entity(node):
     assert await entity("νικός") != before
 
 
-async def test_both_lowercase_sigmas_match_the_same_mapping(node):
+async def test_both_lowercase_forms_of_greek_sigma_match_the_same_mapping(node):
     async def policies(name):
         return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.policies
 

@@ -57,7 +57,7 @@ async def test_okta_may_list_thousands_of_groups_in_one_page(node, okta):
 
 
 @pytest.mark.parametrize("status", ["LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", "MFA_CHALLENGE", "NEW_STATE"])
-async def test_other_states_look_like_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
+async def test_other_okta_statuses_are_reported_as_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
     await node.request("update", "auth/okta/config", bypass_okta_mfa=True)
     wrong = await node.expect_error(*LOGIN, password="wrong")
     okta.status = status
@@ -102,7 +102,7 @@ async def test_okta_failures_are_reported_with_their_cause(node, okta):
     assert "api_token" in str(await node.expect_error(*LOGIN, password=PASSWORD))
 
 
-async def test_the_api_token_never_leaves_its_organization(node, okta, proxy):
+async def test_api_token_is_sent_only_to_the_configured_organization(node, okta, proxy):
     okta.link_host = "other.okta.test"
     assert isinstance(await node.expect_error(*LOGIN, password=PASSWORD), UpstreamFailed)
     assert proxy.rejected_hosts == []

@@ -70,7 +70,7 @@ async def test_case_variants_share_one_entity(monkeypatch):
         )
 
 
-async def test_both_lowercase_sigmas_match_the_same_mapping(radius, fake, monkeypatch):
+async def test_both_lowercase_forms_of_greek_sigma_match_the_same_mapping(radius, fake, monkeypatch):
     async def accept(*_arguments):
         return True
 

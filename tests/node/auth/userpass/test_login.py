@@ -169,7 +169,7 @@ def build_renewal(*policies, name="ann"):
     return Request(Operation.RENEW, "auth/token/renew-self", auth=token)
 
 
-async def test_renewal_follows_the_user(users):
+async def test_renewal_uses_the_current_user_settings(users):
     fields = {"password": "p", "token_policies": ["dev"], "token_ttl": 60, "token_max_ttl": 120}
     await users.request("update", "users/ann", fields)
     result = (await ENGINE.renew_login(users.engine, build_renewal("default", "dev"))).login

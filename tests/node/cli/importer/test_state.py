@@ -15,7 +15,7 @@ def open_state(path, source="source", key=b"key"):
     return state
 
 
-def test_a_file_cut_within_its_last_line_resumes_from_the_line_before(tmp_path):
+def test_state_file_truncated_in_its_last_line_resumes_from_the_previous_line(tmp_path):
     state = open_state(tmp_path / "state")
     state.put("kv", "line\nbreak", BASELINE)
     state.put("kv", "torn", BASELINE)

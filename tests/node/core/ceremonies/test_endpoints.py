@@ -106,7 +106,7 @@ async def test_unauthenticated_cancel_does_not_end_a_concurrently_started_ceremo
 )
 @pytest.mark.parametrize("first_has_token", [False, True])
 @pytest.mark.parametrize("second_has_token", [False, True])
-async def test_only_a_ceremony_without_a_token_is_replaced_and_only_by_one_with_a_token(
+async def test_only_an_unauthenticated_ceremony_is_replaced_and_only_by_an_authenticated_one(
     unsealed, path, body, first_has_token, second_has_token
 ):
     """Both requests are submitted before either one runs, so the check under the lock decides."""
@@ -125,7 +125,7 @@ async def test_only_a_ceremony_without_a_token_is_replaced_and_only_by_one_with_
 
 
 @pytest.mark.parametrize("has_token", [False, True])
-async def test_verification_of_a_rekey_with_a_token_cannot_be_restarted_without_one(unsealed, has_token):
+async def test_verification_of_an_authenticated_rekey_cannot_be_restarted_without_a_token(unsealed, has_token):
     body = {"secret_shares": 2, "secret_threshold": 2, "require_verification": True}
     started = await endpoints.handle_ceremony_request(
         unsealed.seal_manager, "PUT", "sys/rekey/init", body, is_authorized=has_token

@@ -33,7 +33,7 @@ def unmask(encoded, otp):
     return bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode()
 
 
-async def test_quorum_gets_a_token_masked_with_an_otp_that_is_shown_once(unsealed):
+async def test_share_threshold_yields_a_token_encoded_with_an_otp_that_is_shown_once(unsealed):
     assert await unsealed.request("GET", "generate-root/attempt") == IDLE
     started = await unsealed.request("PUT", "generate-root/attempt")
     assert started == {**IDLE, "nonce": started["nonce"], "started": True, "otp": started["otp"]}

@@ -6,7 +6,7 @@ from strongroom_node.core.ceremonies.root_key_store import JOIN_KEY_PATH, ROOT_K
 from strongroom_storage.seal.errors import UnwrapFailed
 
 
-async def test_unseal_key_of_a_planted_root_key_record_does_not_authenticate(unsealed):
+async def test_unseal_key_of_a_forged_root_key_record_does_not_authenticate(unsealed):
     """Write access to the storage is enough to plant the record, and must not be enough to generate a root token."""
     key_store = unsealed.seal_manager.key_store
     await key_store.barrier.put_plain(await key_store.build_root_records(b"r" * 32, b"u" * 32))

@@ -95,7 +95,7 @@ async def standby(node, old_kms):
 
 
 @pytest.mark.parametrize("new_seal", NEW_SEALS.values(), ids=NEW_SEALS)
-async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_seal):
+async def test_all_nodes_switch_to_the_new_seal_in_one_commit(node, standby, new_seal):
     standby.seal_manager.stage_seal(new_seal())
     index = node.store.applied_index
     status, warnings = await change_seal(node, new_seal())
@@ -114,7 +114,7 @@ async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_ke
     assert not node.seal_manager.rekey.get_status()["started"]
 
 
-async def test_a_shamir_cluster_moves_to_auto_unseal(unsealed):
+async def test_shamir_cluster_switches_to_auto_unseal(unsealed):
     await unsealed.write(b"secret")
     await change_seal(unsealed, NEW_SEALS["static"](), unsealed.keys[:3])
     assert await restart(unsealed, NEW_SEALS["static"]()) == b"secret"
@@ -270,7 +270,7 @@ async def test_a_root_token_is_generated_without_the_kms(node):
 
 
 @pytest.mark.parametrize("event", ["upgrade", "kms-rotation", "root-rekey", "recovery-rekey"])
-async def test_the_verifier_stays_current(node, old_kms, event):
+async def test_recovery_key_verifier_stays_current(node, old_kms, event):
     old_kms.failure = None
     if event == "upgrade":
         await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
@@ -287,7 +287,7 @@ async def test_the_verifier_stays_current(node, old_kms, event):
     assert (await change_seal(node, NEW_SEALS["static"]()))[0]["complete"]
 
 
-async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_verifier_later(node, old_kms):
+async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_recovery_verifier_later(node, old_kms):
     await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
     await node.seal_manager.maintain_seal_when_elected()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is None
@@ -296,7 +296,7 @@ async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_verifi
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is not None
 
 
-async def test_a_planted_verifier_is_not_trusted(node):
+async def test_forged_recovery_key_verifier_is_not_trusted(node):
     barrier, planted_key = node.store.barrier, b"p" * 32
     planted = build_verifier(b"g" * 32, barrier.get_plain(RECOVERY_KEY_PATH), planted_key)
     await barrier.put_plain({RECOVERY_VERIFIER_PATH: barrier.get_plain(RECOVERY_VERIFIER_PATH)[:32] + planted[32:]})

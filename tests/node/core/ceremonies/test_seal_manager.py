@@ -163,7 +163,7 @@ async def test_sealing_cancels_ceremonies_in_progress(unsealed):
     assert (await unsealed.request("GET", "generate-root/attempt"))["started"] is False
 
 
-async def test_stop_seals_without_calling_the_core(unsealed):
+async def test_stop_seals_the_barrier_without_calling_the_core(unsealed):
     before = list(unsealed.events)
     await unsealed.seal_manager.stop()
     assert unsealed.seal_manager.is_sealed
@@ -202,7 +202,7 @@ async def test_node_stays_sealed_at_startup_if_uninitialized_or_shamir(harness, 
     assert static_harness.seal_manager.is_sealed
 
 
-async def test_recovery_keys_undo_a_manual_seal_only_with_the_right_seal(unsealed_static):
+async def test_recovery_keys_unseal_a_manually_sealed_node_only_with_the_right_seal(unsealed_static):
     await unsealed_static.seal_manager.seal()
     with pytest.raises(BadRequest, match="recovery key does not match"):
         await unsealed_static.unseal(unsealed_static.keys[0], forged_beside(unsealed_static.keys[0]))

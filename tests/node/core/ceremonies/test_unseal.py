@@ -51,7 +51,7 @@ async def static_newcomer():
     await harness.store.close()
 
 
-async def test_invited_node_requires_the_clusters_shares(unsealed, newcomer):
+async def test_joining_node_requires_the_clusters_shares(unsealed, newcomer):
     unsealer = create_unsealer(newcomer)
     with pytest.raises(BadRequest, match="not initialized"):
         await unsealer.submit_share(decode_share(unsealed.keys[0]), migrate=False)

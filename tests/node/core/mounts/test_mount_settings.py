@@ -130,7 +130,7 @@ async def test_the_force_no_cache_that_the_cli_always_sends_causes_no_warning(no
     [("sys/auth/a", "sys/mounts/auth/a"), ("sys/auth/a", "sys/auth/a"), ("sys/mounts/a", "sys/mounts/a")],
 )
 @pytest.mark.parametrize("namespace", ["", "team/"])
-async def test_an_inner_path_tunes_its_mount_only_with_access_to_the_mounts_own_path(node, enable, tune, namespace):
+async def test_tuning_through_a_subpath_needs_access_to_the_tune_path_of_the_mount(node, enable, tune, namespace):
     await create_namespaces(node, "team")
     enable, tune = namespace + enable, namespace + tune
     await node.request("update", enable, type="aws")

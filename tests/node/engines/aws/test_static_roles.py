@@ -152,7 +152,7 @@ async def test_static_role_rejects_the_user_of_another_role_or_of_the_root_confi
 
 
 @given(st.lists(st.integers(0, 9), max_size=4, unique=True), st.integers(1, 2), st.data())
-def test_surplus_keys_make_room_for_a_new_key_and_spare_the_current_one(times, keys_max, data):
+def test_excess_keys_are_deleted_before_a_new_key_is_created_except_the_current_one(times, keys_max, data):
     keys = [(f"2026-01-0{time}", f"k{time}") for time in times]
     current = data.draw(st.sampled_from([key for _, key in keys] or [""]))
     deleted = select_surplus_keys(keys, current, keys_max)

@@ -79,7 +79,7 @@ async def test_credentials_are_issued_despite_lag_and_throttling(mount, azure, k
     assert not azure.graph.deleted
 
 
-async def test_without_groups_a_request_waits_for_only_one_replication(mount, azure):
+async def test_without_groups_a_request_waits_for_only_one_entra_replication_delay(mount, azure):
     await mount.write_role(["Reader", "Contributor"])
     azure.lag_seconds = 60
     await mount.issue()
@@ -209,7 +209,7 @@ async def test_revocation_spares_foreign_objects_with_the_same_name(mount, azure
 
 
 @pytest.mark.parametrize("status", [403, 409])
-async def test_an_assignment_that_cannot_be_deleted_keeps_the_lease_but_not_the_login(mount, azure, status):
+async def test_failed_role_assignment_deletion_keeps_the_lease_but_disables_the_login(mount, azure, status):
     await mount.write_role(["Reader"], ["ops"])
     lease = await mount.issue()
     azure.inject("DELETE .*roleAssignments", status=status)
@@ -252,7 +252,7 @@ async def test_rejections_name_their_cause_and_leave_nothing(mount, azure):
     await mount.assert_nothing_remains()
 
 
-async def test_an_outage_holds_revocations_and_fails_requests_fast(mount, azure):
+async def test_outage_postpones_revocations_and_fails_requests_fast(mount, azure):
     await mount.write_role(["Reader"], ttl=60)
     await mount.issue()
     azure.is_down = True
@@ -265,7 +265,7 @@ async def test_an_outage_holds_revocations_and_fails_requests_fast(mount, azure)
     await mount.assert_nothing_remains()
 
 
-async def test_variables_take_precedence_and_the_nodes_identity_is_the_default(mount, azure, monkeypatch):
+async def test_environment_variables_take_precedence_and_the_nodes_identity_is_the_default(mount, azure, monkeypatch):
     await mount.write_role(["Reader"])
     identity = azure.run_on_vm()
     azure.graph.permissions[identity.principal_id] = azure.graph.permissions.pop(mount.root.principal_id)

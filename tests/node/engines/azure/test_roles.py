@@ -76,7 +76,7 @@ async def test_invalid_role_is_rejected_with_its_reason(mount, azure):
 
 
 @pytest.mark.integration
-async def test_a_persistent_application_follows_its_role(mount, azure):
+async def test_persistent_application_is_updated_with_its_role(mount, azure):
     await mount.write_role(["Reader"], ["ops"], persist_app=True, permanently_delete=True)
     first, second = await mount.issue(), await mount.issue()
     client_id = first.data["client_id"]
@@ -102,7 +102,7 @@ async def test_a_persistent_application_follows_its_role(mount, azure):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("is_after", [False, True], ids=["before", "after"])
-async def test_an_interrupted_write_leaves_only_what_the_stored_role_names(mount, azure, is_after):
+async def test_an_interrupted_write_leaves_only_the_objects_that_the_stored_role_references(mount, azure, is_after):
     for call in ("PATCH", "POST .*/servicePrincipals", "PUT", "POST .*/members"):
         azure.inject(call, is_after=is_after, times=math.inf)
         with pytest.raises(SystemUnreachable):
@@ -132,7 +132,7 @@ async def test_a_missing_configuration_reads_as_empty_fields(mount):
         await mount.write_role(["Reader"])
 
 
-async def test_a_namespace_gets_neither_the_variables_nor_the_nodes_identity(mount, azure, monkeypatch):
+async def test_a_namespace_gets_neither_the_environment_variables_nor_the_nodes_identity(mount, azure, monkeypatch):
     monkeypatch.setenv("AZURE_CLIENT_ID", mount.root.client_id)
     monkeypatch.setenv("AZURE_CLIENT_SECRET", mount.root.client_secret)
     await create_namespaces(mount.node, "team")

@@ -268,7 +268,7 @@ async def test_repeated_revocation_spares_a_later_user_with_the_same_name(node, 
     assert run_sql(USERS) == []
 
 
-async def test_next_password_is_hashed_in_advance(node, run_sql):
+async def test_password_for_the_next_user_is_hashed_in_advance(node, run_sql):
     """A role or connection with a password policy does not use the precomputed password."""
     engine = node.core.components.router.find("database/").engine
     leases = []

@@ -124,7 +124,7 @@ async def test_user_of_a_canceled_request_is_leased_and_later_revoked(node, data
     assert database.users.keys() == {"root", "app"}
 
 
-async def test_revocations_outlast_an_outage_and_the_deletion_of_their_connection(node, database):
+async def test_pending_revocations_survive_an_outage_and_the_deletion_of_their_connection(node, database):
     await node.request("read", "db/creds/app")
     await node.request("delete", "db/config/one")
     database.is_down = True
@@ -167,7 +167,7 @@ async def test_root_password_stays_if_the_statements_change_nothing(node):
     await node.request("read", "db/creds/app")
 
 
-async def test_stored_password_reaches_neither_another_plugin_nor_with_hide_root_another_server(node, database):
+async def test_stored_password_is_not_sent_to_another_plugin_or_under_hide_root_to_another_server(node, database):
     await node.expect_error("update", "db/config/one", plugin_name="other", username="root")
     assert "password" not in database.configs[-1]
     await node.request("update", "db/config/one", hide_root=True)
@@ -191,7 +191,7 @@ async def test_role_needs_a_credential_type_that_the_plugin_reports_and_hides_it
     assert (await node.request("read", "db/roles/a")).data["credential_config"] == settings
 
 
-async def test_hold_prevents_users_and_rotations(node, database):
+async def test_takeover_hold_prevents_user_creation_and_rotations(node, database):
     await node.core.components.node.hold.start({}, node.time)
     await node.expect_error("read", "db/creds/app")
     await node.expect_error("update", "db/rotate-root/one")
@@ -199,7 +199,7 @@ async def test_hold_prevents_users_and_rotations(node, database):
     assert database.users == {"root": "first", "app": "old"}
 
 
-async def test_namespace_cannot_use_a_plugin_that_is_not_open_to_it(node):
+async def test_namespace_cannot_use_a_plugin_that_is_not_allowed_for_it(node):
     await node.request("update", "sys/namespaces/team")
     await node.request("update", "team/sys/mounts/db", type="database")
     assert "not found in the catalog" in str(await node.expect_error("update", "team/db/config/one", **CONNECTION))

@@ -179,7 +179,7 @@ async def test_end_sessions_reports_its_missing_privileges(node, mariadb, limite
             session.query("SELECT sleep(30)")
 
 
-async def test_user_is_locked_if_the_revocation_statements_fail(node, mariadb):
+async def test_account_is_locked_if_the_revocation_statements_fail(node, mariadb):
     await node.request("update", "database/roles/app", revocation_statements="DROP PERSON '{{name}}'")
     lease = await node.request("read", "database/creds/app")
     revocation = {"lease_id": lease.secret.lease_id, "sync": True}

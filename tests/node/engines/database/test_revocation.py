@@ -94,7 +94,7 @@ async def harness(administrator):
             yield harness
 
 
-async def test_nothing_that_a_user_creates_gains_privileges(harness):
+async def test_objects_of_a_revoked_user_gain_no_privileges(harness):
     attacker, accomplice, victim = [await harness.lease(MEMBER) for _ in range(3)]
     harness.log_in(**victim.data)("CREATE TABLE diary AS SELECT 'private' AS item")
     session = harness.log_in(**attacker.data)
@@ -162,7 +162,7 @@ async def test_retained_owner_role_has_no_privileges(harness):
     assert isinstance(await harness.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
-async def test_no_function_of_a_user_shadows_a_built_in(harness):
+async def test_user_defined_function_cannot_shadow_a_built_in(harness):
     attacker = await harness.lease()
     trap = "LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''shadowed''; END'"
     signatures = ["shobj_description(oid, text)", "pg_get_userbyid(oid)", "current_setting(text)", "format(text, name)"]
@@ -181,7 +181,7 @@ async def test_no_function_of_a_user_shadows_a_built_in(harness):
     assert isinstance(await harness.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
-async def test_a_user_that_cannot_be_dropped_is_locked_out(harness):
+async def test_login_is_disabled_for_a_user_that_cannot_be_dropped(harness):
     lease = await harness.lease(READER + 'GRANT shop TO "{{name}}"')
     session = harness.log_in(**lease.data)
     harness.log_in(**lease.data, database="postgres")("SELECT lo_create(7)")
@@ -253,7 +253,7 @@ async def test_table_created_just_before_a_session_exits_is_not_dropped(harness,
     assert harness.admin("TABLE late") == []
 
 
-async def test_user_is_locked_out_if_the_revocation_statements_fail(harness):
+async def test_login_is_disabled_if_the_revocation_statements_fail(harness):
     lease = await harness.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
     session = harness.log_in(**lease.data)
     assert "SQLSTATE" in await harness.fail_to_revoke(lease)

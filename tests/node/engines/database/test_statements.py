@@ -44,7 +44,7 @@ def test_semicolon_splits_statements_only_outside_quotes_and_comments(text, coun
     assert len(parse_statements([text], POSTGRESQL)) == count
 
 
-def test_mysql_has_backslashes_and_no_dollar_quotes():
+def test_mysql_tokenizer_accepts_backslash_escapes_and_no_dollar_quotes():
     assert len(parse_statements([r"SELECT 'it\'s;'; SELECT 2"], MYSQL)) == 2
     assert len(parse_statements(["SELECT $$; SELECT 2"], MYSQL)) == 2
     assert fill_statements(r"SET @a = '{{password}}'", MYSQL, password="a\\'b") == [r"SET @a = 'a\\''b'"]
@@ -60,7 +60,7 @@ def test_mysql_has_backslashes_and_no_dollar_quotes():
         ('SELECT "it\\"s;", `a\\`; SELECT 2', 2),
     ],
 )
-def test_mysql_has_its_own_comments_and_quotes(text, count):
+def test_mysql_comment_and_quote_syntax_is_recognized(text, count):
     assert len(parse_statements([text], MYSQL)) == count
 
 

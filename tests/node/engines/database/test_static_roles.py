@@ -52,7 +52,7 @@ async def test_password_is_rotated_on_creation_on_schedule_and_on_demand(node, r
     assert await read_credentials(node) != second
 
 
-async def test_a_rotation_wakes_the_watch_of_the_credentials(node, user):
+async def test_rotation_notifies_the_watchers_of_the_credentials(node, user):
     async def watch(paths):
         response = await node.request("update", "sys/watch", paths=paths, wait="0s")
         with closing(response.stream.pieces) as chunks:

@@ -148,7 +148,7 @@ async def test_key_is_deleted_when_its_lease_expires(node, gcp, missing_key_stat
 
 
 @pytest.mark.parametrize("denied_calls", ["DELETE", "DELETE|GET"])
-async def test_a_denied_deletion_does_not_count_as_a_missing_key(node, gcp, denied_calls):
+async def test_denied_key_deletion_is_not_treated_as_already_deleted(node, gcp, denied_calls):
     account = await write_roleset(node, gcp, **KEYS)
     lease_id = (await node.request("read", "gcp/key/web")).secret.lease_id
     await run_due_work(node, 660)
@@ -191,7 +191,7 @@ async def test_static_accounts_remove_only_the_roles_that_they_added_and_no_long
 
 
 @pytest.mark.parametrize(("name", "policy"), [(PROJECT_NAME, PROJECT_POLICY), ("buckets/logs", "storage/b/logs")])
-async def test_other_members_and_conditions_survive_a_conflict(node, gcp, app, name, policy):
+async def test_other_iam_members_and_conditions_survive_a_policy_write_conflict(node, gcp, app, name, policy):
     condition = {"title": "nights", "expression": "request.time.getHours() < 6"}
     bindings = gcp.policies.bindings
     bindings[policy] = [{"role": "roles/viewer", "members": [app.member, "user:a@shop.test"], "condition": condition}]
@@ -209,7 +209,7 @@ async def test_other_members_and_conditions_survive_a_conflict(node, gcp, app, n
     assert bindings[policy] == expected
 
 
-async def test_the_other_entries_of_a_dataset_survive(node, gcp):
+async def test_other_access_entries_of_a_bigquery_dataset_are_preserved(node, gcp):
     view = {"view": {"projectId": PROJECT, "datasetId": "reports", "tableId": "sales"}}
     others = [{"role": "OWNER", "specialGroup": "projectOwners"}, view, {"role": "READER", "domain": "shop.test"}]
     datasets, name = gcp.policies.datasets, f"bigquery/projects/{PROJECT}/datasets/sales"

@@ -88,7 +88,7 @@ async def test_an_account_that_appears_late_is_still_deleted(node, gcp, root_acc
 
 
 @pytest.mark.parametrize("is_response_lost", [False, True])
-async def test_a_foreign_account_with_the_chosen_name_remains(node, gcp, monkeypatch, is_response_lost):
+async def test_foreign_account_with_the_same_name_is_not_deleted(node, gcp, monkeypatch, is_response_lost):
     foreign = gcp.iam.add_account("vaulta-taken")
     monkeypatch.setattr(rolesets, "generate_email", lambda _name, _project: foreign.email)
     gcp.policies.bindings[PROJECT_POLICY] = [{"role": "roles/viewer", "members": [foreign.member]}]
@@ -126,7 +126,7 @@ async def test_only_the_lost_key_is_deleted_from_the_account_of_a_roleset(node, 
     assert set(account.keys) == needed
 
 
-async def test_a_policy_that_cannot_be_changed_does_not_keep_the_account_alive(node, gcp, root_account):
+async def test_service_account_is_deleted_even_if_its_iam_policy_cannot_be_changed(node, gcp, root_account):
     await node.request("update", "gcp/roleset/a", **ROLESET, **TOKENS)
     gcp.inject("storage", status=403, times=2)
     assert "injected" in (await node.request("delete", "gcp/roleset/a")).warnings[0]

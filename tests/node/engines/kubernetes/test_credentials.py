@@ -177,7 +177,7 @@ async def test_a_revocation_that_is_interrupted_at_any_call_is_completed(node, c
         assert not list_objects(cluster, namespace)
 
 
-async def test_a_foreign_object_with_the_same_name_remains(node, cluster, namespace, monkeypatch):
+async def test_foreign_object_with_the_same_name_is_not_deleted(node, cluster, namespace, monkeypatch):
     await node.request("update", "k8s/roles/app", name_template="fixed")
     cluster.create_account(namespace, "fixed")
     before = list_objects(cluster, namespace)
@@ -248,7 +248,7 @@ async def test_outage_is_reported_and_delays_revocation(node, cluster, namespace
     assert not list_objects(cluster, namespace)
 
 
-async def test_wrong_settings_do_not_count_as_a_revocation(node, config):
+async def test_revocation_with_wrong_settings_is_not_reported_as_complete(node, config):
     lease = {"lease_id": (await node.request("update", "k8s/creds/app")).secret.lease_id, "sync": True}
     with running_fake() as other:
         for change in ({"service_account_jwt": "wrong"}, {"kubernetes_host": other.address}):

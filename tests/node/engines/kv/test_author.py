@@ -72,7 +72,7 @@ class ReleasedSecret(msgspec.Struct, array_like=True):
     custom: dict[str, str] | None = None
 
 
-def test_a_record_that_an_earlier_release_rewrote_names_no_wrong_author():
+def test_a_record_that_an_earlier_release_rewrote_reports_no_wrong_author():
     secret, _ = record.add_version(Config(), SecretMetadata("id", NOW, NOW), NOW, Author("ann", "create"))
     released = msgspec.msgpack.decode(record.encode(secret), type=ReleasedSecret)
     secret, _ = record.add_version(

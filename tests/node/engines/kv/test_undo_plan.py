@@ -29,7 +29,7 @@ def test_change_is_part_of_the_past_state_from_its_own_time_on(secret, versions_
     assert {time: find_past_state(secret, time, NOW).version for time in versions_by_time} == versions_by_time
 
 
-def test_history_is_complete_from_the_end_of_the_last_dropped_gap():
+def test_history_counts_as_complete_only_after_the_last_pruned_gap():
     secret = build_secret(SecretVersion(10), gaps_known_from=30)
     assert find_past_state(secret, 29, NOW) == PastState(problem=Problem.HISTORY_INCOMPLETE)
     assert find_past_state(secret, 30, NOW) == PastState(1)

@@ -76,7 +76,7 @@ async def test_patch_is_unsupported(v1):
         await v1.request("patch", "s", {"v": 1})
 
 
-async def test_first_write_is_a_create(v1):
+async def test_first_write_needs_the_create_capability(v1):
     declaration, captured = v1.table.match("s", Operation.UPDATE)
     request = Request(Operation.UPDATE, "kv/s", fields=captured)
     assert not declaration.exists(v1.engine, request)

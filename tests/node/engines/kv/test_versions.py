@@ -102,7 +102,7 @@ async def test_larger_of_mount_and_secret_max_versions_applies(v2):
     assert sorted((await v2.body("read", "metadata/less"))["versions"]) == ["3", "4"]
 
 
-async def test_a_lowered_limit_trims_all_at_once(v2):
+async def test_lowered_max_versions_trims_all_excess_versions_in_one_write(v2):
     for number in range(9):
         await put(v2, "a", {"v": number})
     await v2.request("update", "metadata/a", {"max_versions": 2})

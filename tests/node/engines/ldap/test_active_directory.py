@@ -91,7 +91,7 @@ async def test_rewriting_the_original_bindpass_keeps_the_rotated_password(node, 
     assert len(domain.failed_logins) == len(changes)
 
 
-async def test_bindpass_written_after_a_reset_takes_over_when_the_rotated_password_expires(node, domain):
+async def test_bindpass_written_after_a_reset_is_used_once_the_rotated_password_expires(node, domain):
     await node.request("update", "ldap/rotate-root")
     domain.reset("vault", "Reset")
     assert "both are stored" in (await node.request("update", "ldap/config", bindpass="Reset")).warnings[0]
@@ -145,7 +145,7 @@ async def test_a_rotated_password_survives_later_writes_after_binddn_changed_its
     await node.request("update", "ldap/rotate-root")
 
 
-async def test_a_new_server_is_accepted_with_a_written_password_that_has_taken_over(node, tree, domain):
+async def test_a_new_server_is_accepted_with_a_written_password_that_replaced_the_rotated_one(node, tree, domain):
     await node.request("update", "ldap/rotate-root")
     domain.reset("vault", "Reset")
     await node.request("update", "ldap/config", bindpass="Reset")

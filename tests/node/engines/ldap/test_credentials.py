@@ -89,7 +89,7 @@ async def test_a_rejected_record_is_rolled_back(node, tree, has_rollback):
     assert not await list_leases(node)
 
 
-async def test_an_existing_entry_is_never_taken_over(node, tree, monkeypatch):
+async def test_existing_ldap_entry_is_never_adopted(node, tree, monkeypatch):
     second = f"\ndn: {tree.dn('app')}\nobjectClass: person\ncn: app\nsn: app\n"
     await node.request(
         "update",
@@ -109,7 +109,7 @@ async def test_an_existing_entry_is_never_taken_over(node, tree, monkeypatch):
     assert await tree.read_entries() == before
 
 
-async def test_a_repeated_name_is_not_deleted_by_an_earlier_lease(node, tree):
+async def test_account_with_a_reused_name_is_not_deleted_by_an_earlier_lease(node, tree):
     await node.request("update", "ldap/role/app", username_template="fixed")
     with interrupt("add", 1, "before"):
         await node.expect_error("read", "ldap/creds/app")
@@ -139,7 +139,7 @@ async def test_revocation_cleans_up_after_manual_changes(node, tree):
     assert await tree.read_entries() == before
 
 
-async def test_an_unwilling_directory_fails_revocation_only_while_the_member_is_in_the_group(node, tree, monkeypatch):
+async def test_unwilling_to_perform_fails_revocation_only_while_the_member_is_in_the_group(node, tree, monkeypatch):
     response = await node.request("read", "ldap/creds/app")
     lease, modify = {"lease_id": response.secret.lease_id, "sync": True}, Connection.modify
 
@@ -269,7 +269,7 @@ async def test_the_rollback_of_an_interrupted_creation_follows_a_renamed_group(n
     assert (await tree.read_entries())["crew"].texts("member") == before["team"].texts("member")
 
 
-async def test_revocation_fails_and_keeps_the_lease_if_the_account_was_moved_out_of_reach(node, tree):
+async def test_revocation_fails_and_keeps_the_lease_if_the_account_was_moved_where_it_cannot_be_found(node, tree):
     response = await node.request("read", "ldap/creds/app")
     outside = f"cn={response.data['username']},ou=dynamic,dc=example,dc=org"
     async with tree.connect() as admin:

@@ -74,7 +74,7 @@ async def test_only_the_borrower_or_a_manager_checks_in(node):
     assert (await node.request("update", f"{SET}/check-in", bob)).data == {"check_ins": ["desk1"]}
 
 
-async def test_a_set_cannot_check_in_or_take_the_accounts_of_others(node):
+async def test_library_set_cannot_check_in_or_claim_the_accounts_of_another_set(node):
     await node.request("update", "ldap/library/open", service_account_names="app", disable_check_in_enforcement=True)
     await node.request("update", f"{SET}/check-out")
     assert "not an account of" in str(

@@ -157,7 +157,7 @@ async def test_the_engine_works_after_an_interrupted_root_rotation(node, tree, m
     assert await tree.accepts("app", (await read_credentials(node))["password"])
 
 
-async def test_the_root_password_is_rotated_on_a_period_unless_that_is_disabled(node, tree):
+async def test_root_password_is_rotated_periodically_unless_that_is_disabled(node, tree):
     await node.request("update", "ldap/config", rotation_period="1h", disable_automated_rotation=True)
     await advance(node, 3601)
     assert await tree.accepts("vault", MANAGER_PASSWORD)

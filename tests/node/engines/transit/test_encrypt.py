@@ -204,7 +204,7 @@ async def test_disable_upsert_prevents_key_creation(transit):
     assert await transit.encrypt(b"hi", "new")
 
 
-async def test_encrypting_with_an_unknown_key_is_a_create(transit):
+async def test_encrypting_with_an_unknown_key_needs_the_create_capability(transit):
     exists = transit.table.match("encrypt/k", Operation.UPDATE)[0].exists
 
     def key_exists(name):

@@ -426,7 +426,7 @@ async def test_invalid_key_agreement_is_rejected(transit):
         ("import_version", {"version": 1}, "no such key version"),
     ],
 )
-async def test_import_leaves_a_key_alone_that_was_created_meanwhile(transit, wrap, monkeypatch, path, fields, message):
+async def test_import_does_not_overwrite_a_concurrently_created_key(transit, wrap, monkeypatch, path, fields, message):
     private = ed25519.Ed25519PrivateKey.generate()
     public_only = {"type": "ed25519", "public_key": to_public_pem(private)}
     read_version = key_import._read_imported_version

@@ -127,7 +127,7 @@ async def test_every_type_rotates(transit, clock):
         assert (await transit.post(f"hmac/{name}", input="aGk="))["hmac"].startswith("vault:v2:")
 
 
-async def test_the_node_drives_the_rotation_of_its_mounts():
+async def test_node_runs_automatic_key_rotation_for_its_transit_mounts():
     async with running_node() as node:
         await node.request("update", "sys/mounts/transit", type="transit")
         await node.request("update", "transit/keys/k", auto_rotate_period=HOUR)

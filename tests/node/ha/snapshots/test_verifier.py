@@ -70,13 +70,13 @@ async def test_an_upload_is_verified_without_disclosing_a_key_name_or_value(node
     assert not [secret for secret in secrets if secret in exposed]
 
 
-async def test_a_verdict_before_the_end_of_the_upload_still_reads_the_whole_body(node):
+async def test_verifier_reads_the_whole_body_even_if_its_result_is_known_early(node):
     body = Body(bytes(4 << 20))
     verdict = (await node.request("update", VERIFY, upload=body)).data
     assert (verdict["result"], verdict["reason"], body.read) == ("bad", "corrupt", 64)
 
 
-async def test_a_shamir_node_verifies_its_own_snapshots_and_cannot_judge_others(tmp_path):
+async def test_a_shamir_node_verifies_its_own_snapshots_and_is_inconclusive_for_others(tmp_path):
     async with running_raft_node(tmp_path / "a") as first, running_raft_node(tmp_path / "b") as second:
         archive = await save_snapshot(first)
         assert (await upload(first, archive))["result"] == "good"
@@ -84,7 +84,7 @@ async def test_a_shamir_node_verifies_its_own_snapshots_and_cannot_judge_others(
         assert (verdict["result"], verdict["reason"]) == ("not_verified", "key_required")
 
 
-async def test_one_upload_at_a_time_and_a_killed_process_is_inconclusive(node, processes):
+async def test_concurrent_verification_is_rejected_and_a_killed_verifier_is_inconclusive(node, processes):
     gate = asyncio.Event()
     first = asyncio.create_task(upload(node, await save_snapshot(node), gate=gate))
     await wait_until(lambda: processes)

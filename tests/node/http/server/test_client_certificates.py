@@ -101,7 +101,7 @@ async def test_rsa_key_with_a_huge_exponent_is_rejected(tls, tmp_path):
     ],
     ids=["P-521", "brainpool", "Ed25519", "DSA", "RSA"],
 )
-def test_only_common_key_types_count_as_cheap(generate_key, is_cheap):
+def test_only_common_key_types_count_as_cheap_to_verify(generate_key, is_cheap):
     assert client_certificates.has_cheap_public_key(Authority().issue(key=generate_key()).der) is is_cheap
 
 
@@ -114,7 +114,7 @@ def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
     assert not loaded
 
 
-def test_unparsable_certificate_does_not_count_as_cheap():
+def test_unparsable_certificate_does_not_count_as_cheap_to_verify():
     """An exception would propagate into OpenSSL's callback, which usually treats it as acceptance."""
     version_3, version_2 = b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x01"
     for der in (b"nonsense", Authority().der.replace(version_3, version_2, 1)):

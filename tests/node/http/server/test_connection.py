@@ -145,7 +145,7 @@ async def test_incomplete_head_or_body_times_out_with_408():
         assert not node.core.requests
 
 
-async def test_a_trickle_does_not_move_the_deadline():
+async def test_slowly_arriving_bytes_do_not_extend_the_deadline():
     async with edge(timeouts=Timeouts(head=5, idle=1000)) as node:
         await node.connect()
         connection = await node.connection()
@@ -233,7 +233,7 @@ async def test_request_completes_after_its_client_disconnects(resets):
 
 
 @pytest.mark.parametrize("resets", [True, False])
-async def test_a_request_without_a_client_still_times_out(resets):
+async def test_request_of_a_disconnected_client_still_times_out(resets):
     async with edge(create_blocking_core()) as node:
         client = await node.connect()
         client.send(message("POST", "/v1/a", body=b"{}"))

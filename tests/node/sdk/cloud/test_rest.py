@@ -113,7 +113,7 @@ async def test_an_error_has_the_clouds_code_and_message_on_one_line(client):
         await read(client)
 
 
-async def test_the_proxy_forwards_nothing(client):
+async def test_request_that_the_https_proxy_rejects_is_reported_as_unreachable(client):
     with pytest.raises(SystemUnreachable, match="proxy in HTTPS_PROXY rejected"):
         await client.call("GET", "https://other.test/", operation="read")
 

@@ -5,7 +5,7 @@ import asyncio
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 
 
-async def test_name_is_present_until_all_of_its_tasks_finish():
+async def test_background_task_name_stays_registered_until_all_of_its_tasks_finish():
     running, gates = BackgroundTasks(), [asyncio.Event(), asyncio.Event()]
     for gate in gates:
         running.spawn("one", gate.wait())

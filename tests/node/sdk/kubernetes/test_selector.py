@@ -39,7 +39,7 @@ def test_selector_matches_the_labels(text, expected):
         ("# R&D!\nmatchLabels: {a: &name shop, b: *name, <<: {c: !!str 1.0}}", {"a": "shop", "b": "shop", "c": "1.0"}),
     ],
 )
-def test_untidy_labels_are_read_as_kubernetes_reads_them(text, labels):
+def test_irregularly_formatted_labels_are_parsed_as_in_kubernetes(text, labels):
     assert parse_selector(text).match_labels == labels
 
 

@@ -27,7 +27,7 @@ def test_only_the_star_is_special(name, glob, matches):
     assert matches_any(name, [glob]) is matches
 
 
-def test_many_stars_cost_little():
+def test_glob_with_many_stars_matches_quickly():
     assert not matches_any("a" * 200, ["*a" * 60 + "b"])
 
 

@@ -51,7 +51,7 @@ FIELD = st.sampled_from(["*", "*/7", "0", "5", "1-4", "2,3"])
 
 
 @given(st.tuples(FIELD, FIELD, FIELD.filter(lambda field: field != "0"), st.just("*"), FIELD), st.integers(0, 2**31))
-def test_a_window_opens_at_its_time_and_closes(fields, now):
+def test_rotation_window_opens_at_the_scheduled_time_and_closes_after_its_duration(fields, now):
     schedule = Schedule(" ".join(fields), 3600)
     due = schedule.next_time(now)
     assert due > now

@@ -119,6 +119,6 @@ async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
         assert users.accepts(users.stored.given, users.stored.next)
 
 
-def test_a_rotation_stamped_in_the_future_does_not_postpone_the_next_one():
+def test_rotation_with_a_future_timestamp_does_not_postpone_the_next_one():
     passwords = Passwords(given=Account(username="app"), changed_at=9000.0)
     assert RotationTimes(period=60).compute_after_write(passwords, 100.0) == 160

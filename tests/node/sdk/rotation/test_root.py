@@ -88,7 +88,7 @@ async def test_a_key_whose_response_was_lost_is_deleted(rotation):
     assert (rotation.configured, rotation.keys) == ("k0", {"k0"})
 
 
-async def test_the_task_switches_once_the_key_is_accepted(rotation):
+async def test_rotation_task_switches_to_the_new_key_once_it_is_accepted(rotation):
     rotation.lags = True
     _, warnings = await rotation.rotate()
     assert "does not accept the new key yet" in warnings[0]

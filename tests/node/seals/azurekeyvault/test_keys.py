@@ -74,7 +74,7 @@ async def test_managed_hsm_works_with_the_identity_of_the_virtual_machine(azure)
     assert (await seal.health()).is_healthy
 
 
-async def test_credentials_may_be_references(settings, tmp_path, monkeypatch):
+async def test_credentials_may_be_env_or_file_references(settings, tmp_path, monkeypatch):
     (tmp_path / "secret").write_text(f"\ufeff{settings['client_secret']}\r\n")
     monkeypatch.setenv("UNSEAL_CLIENT", settings["client_id"])
     references = {"client_secret": f"file://{tmp_path}/secret", "client_id": "env://UNSEAL_CLIENT"}
@@ -133,14 +133,14 @@ async def test_the_public_reason_of_an_outage_names_no_host(azure, seal):
     assert (await seal.health()).reason == "Azure is unreachable, or responds with server errors"
 
 
-def test_variables_take_precedence_over_the_stanza():
+def test_environment_variables_take_precedence_over_the_stanza():
     variables = {"VAULT_AZUREKEYVAULT_KEY_NAME": "key", "AZURE_TENANT_ID": "tenant", "AZURE_AD_RESOURCE": "hsm.example"}
     stanza = SealConfig(KIND, settings={"vault_name": "vault", "key_name": "old", "tenant_id": "old"})
     expected = {"vault_name": "vault", "key_name": "key", "tenant_id": "tenant", "resource": "hsm.example"}
     assert with_environment(stanza, variables).settings == expected
 
 
-def test_a_server_unseals_itself_and_follows_a_rotation(tmp_path, vault, settings):
+def test_server_auto_unseals_and_picks_up_a_key_rotation(tmp_path, vault, settings):
     stanza = f'seal "{KIND}" {{\n' + "".join(f'{name} = "{value}"\n' for name, value in settings.items()) + "}"
     with running_production(tmp_path, stanza) as server:
         operator = Operator(server)

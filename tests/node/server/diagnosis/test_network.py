@@ -9,7 +9,7 @@ from strongroom_node.server.diagnosis.network import check_addresses
 
 
 @pytest.mark.parametrize("address", ["https://[::1", "https://one:port", "https://:8200", "https://0.0.0.0:8200"])
-def test_uncallable_api_addr_is_reported(address):
+def test_unusable_api_addr_is_reported(address):
     (finding,) = check_addresses(ServerConfig(api_addr=address, cluster_addr="one:8201"))
     assert finding.text == f"api_addr is {address}, which is no address that anybody can call"
 

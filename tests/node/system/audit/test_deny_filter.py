@@ -9,12 +9,12 @@ from strongroom_node.system.audit.deny_filter import AuditFilter
 
 @pytest.mark.parametrize("namespace", ["", "team/"])
 @pytest.mark.parametrize("path", ["sys/move", "sys/undo/", "sys/undo/snapshot", "sys/mounts"])
-def test_error_of_a_folder_tool_is_withheld(namespace, path):
+def test_error_of_a_recursive_kv_operation_is_withheld(namespace, path):
     access = SimpleNamespace(path=namespace + path, namespace=namespace, error="cannot read kv/hidden")
     assert ("kv/hidden" in AuditFilter(None, None, ()).redact_error(access)) == (path == "sys/mounts")
 
 
-async def test_path_is_checked_by_the_path_that_it_carries(node):
+async def test_deny_filter_checks_the_path_embedded_in_a_system_path(node):
     await node.request("update", "sys/namespaces/team")
     audit_filter = AuditFilter(node.core.components.router.find("sys/").engine, None, ())
     revocations = ("renew", "revoke", "revoke-prefix", "revoke-force")

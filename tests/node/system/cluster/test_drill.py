@@ -181,7 +181,7 @@ def test_a_drill_ends_and_removes_its_mount_after_the_cli_is_killed(stage: Stage
 
 
 @pytest.mark.slow
-def test_with_a_node_down_both_kinds_are_rejected(stage: Stage):
+def test_with_a_node_down_both_drill_kinds_are_rejected(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     stage.cluster.kill(standbys[0])
     if isinstance(stage.cluster, DatabaseCluster):  # no quorum here: one standby is enough
@@ -198,7 +198,7 @@ def test_with_a_node_down_both_kinds_are_rejected(stage: Stage):
 
 
 @pytest.mark.slow
-def test_a_silence_stops_when_another_node_fails(stage: Stage):
+def test_silence_drill_stops_when_another_node_fails(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     with stage.start_cli(stage.address(standbys[0]), "silence", "-seconds=30", NO_GAP_LIMIT, "-yes") as process:
         stage.wait_for_silence(leader)
@@ -212,7 +212,7 @@ def test_a_silence_stops_when_another_node_fails(stage: Stage):
 
 
 @pytest.mark.slow
-def test_an_interrupt_removes_the_mount_and_a_silent_node_can_be_stopped(stage: Stage):
+def test_an_interrupt_removes_the_mount_and_a_silenced_node_can_be_stopped(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     with stage.start_cli(stage.address(standbys[0]), "silence", "-seconds=30", "-yes") as process:
         stage.wait_for_silence(leader)

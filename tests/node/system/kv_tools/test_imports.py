@@ -36,7 +36,7 @@ async def read_digest(node):
     return hashlib.sha256(msgspec.json.encode(metadata, order="sorted")).hexdigest()
 
 
-async def test_a_history_keeps_its_numbers_and_times_and_continues(node):
+async def test_imported_history_keeps_its_version_numbers_and_times_and_accepts_new_versions(node):
     await node.request("update", PATH, history=HISTORY)
     old = (await node.request("read", "secret/data/app", version=3)).data
     assert (bytes(old["data"]), old["metadata"]["created_time"]) == (b'{"k":1.10}', "1970-01-01T00:00:03Z")
@@ -185,7 +185,7 @@ async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
-async def test_denying_policy_keys_are_reported_only_while_all_nodes_have_this_version(node, prefix):
+async def test_policy_keys_that_deny_access_are_reported_only_while_all_nodes_have_this_version(node, prefix):
     await node.request("update", "sys/namespaces/a")
     roster = Roster(node.core.components.barrier, node.now)
     await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))

@@ -50,7 +50,7 @@ async def reject(node, kind, *arguments, **options):
 
 @pytest.mark.parametrize("copy", [False, True])
 @pytest.mark.parametrize("target", ["secret/shop/", "other/shop/", "other/"])
-async def test_a_folder_arrives_with_all_versions_and_timestamps(node, team, target, copy):
+async def test_moved_folder_keeps_all_versions_and_timestamps(node, team, target, copy):
     record_count = len(list_records(node, "secret/"))
     plan = await move(node, target=target, copy=copy, dry_run=True)
     assert (plan["secrets"], plan["versions"], await dump_folder(node, target)) == (3, 13, {})
@@ -79,7 +79,7 @@ async def test_a_copy_shares_no_data_with_its_source(node, team):
         ("secret", "other/all/", "other/all/team/db"),
     ],
 )
-async def test_paths_combine_as_for_files(node, team, source, target, arrives_at):
+async def test_source_and_target_paths_resolve_as_in_mv(node, team, source, target, arrives_at):
     await move(node, source, target)
     assert (await get(node, arrives_at), await get(node, "secret/team/db")) == (12, None)
 

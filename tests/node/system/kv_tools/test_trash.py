@@ -36,7 +36,7 @@ async def disable(node, path="secret"):
     return mount
 
 
-async def test_without_a_window_both_removals_are_final():
+async def test_without_a_trash_retention_period_mount_and_secret_removals_are_permanent():
     async with running_node() as node:
         await put(node, "secret/db", 1, 2)
         await node.request("delete", "secret/metadata/db")
@@ -65,7 +65,7 @@ async def test_a_disabled_mount_is_restored_with_its_secrets_and_settings(node):
     assert (await node.request("read", TRASH)).data["mounts"] == []
 
 
-async def test_after_the_window_no_record_of_a_mount_remains(node):
+async def test_after_the_trash_retention_period_no_record_of_a_mount_remains(node):
     mount = await disable(node)
     node.time += WINDOW_SECONDS
     assert isinstance(await node.expect_error("update", f"{TRASH}/secret"), NotFound)
@@ -81,7 +81,7 @@ async def test_a_mount_can_be_erased_early(node):
 
 
 @pytest.mark.parametrize("order", [("update", "delete"), ("delete", "update"), ("update", "update")], ids="-".join)
-async def test_only_one_of_two_concurrent_requests_takes_a_mount(node, order):
+async def test_only_one_of_two_concurrent_requests_claims_a_trashed_mount(node, order):
     before = await dump_folder(node, "secret/")
     await disable(node)
     requests = (node.request(operation, f"{TRASH}/secret", to=f"new{at}") for at, operation in enumerate(order))
@@ -105,7 +105,7 @@ async def test_a_reused_path_needs_another_target_and_several_mounts_need_an_acc
     assert await get(node, "old/api") == "key"
 
 
-async def test_a_restore_needs_sudo_and_the_right_to_mount_at_the_target(node):
+async def test_a_restore_needs_sudo_and_permission_to_mount_at_the_target(node):
     await disable(node)
     rules = {f"{TRASH}/secret": "update sudo", "sys/mounts/secret": "update"}
     without_sudo = await create_token(node, rules | {f"{TRASH}/secret": "update"})
@@ -161,14 +161,14 @@ async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_
     assert (rotated, components.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
 
 
-async def test_a_disabled_auth_method_is_always_final(node):
+async def test_disabled_auth_method_cannot_be_restored(node):
     await node.request("update", "sys/auth/userpass", type="userpass")
     mount = node.core.components.mounts.get("auth/userpass/")
     await node.request("delete", "sys/auth/userpass")
     assert find_records(node, mount) == []
 
 
-async def test_a_removed_secret_is_unreachable_at_once_and_erased_after_the_window(node):
+async def test_a_removed_secret_is_unreachable_at_once_and_erased_after_the_retention_period(node):
     before = format_micros(micros(node.time))
     node.time += 1
     await node.request("delete", "secret/metadata/team/db")
@@ -187,7 +187,7 @@ async def test_a_removed_secret_is_unreachable_at_once_and_erased_after_the_wind
     assert list_records(node, "secret/") == []
 
 
-async def test_a_restore_at_another_path_needs_the_right_to_remount(node):
+async def test_a_restore_at_another_path_needs_permission_to_remount(node):
     """Otherwise the caller would choose which policies apply to the data."""
     await disable(node)
     rules = {f"{TRASH}/secret": "update sudo", "sys/mounts/mine": "update"}

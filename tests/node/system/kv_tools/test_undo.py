@@ -116,7 +116,7 @@ async def test_deleting_and_undeleting_need_only_a_readable_history(node, mistak
     )
 
 
-async def test_a_folder_that_no_listing_leads_to_is_not_named(node, mistake):
+async def test_folder_that_the_caller_cannot_discover_by_listing_is_not_named(node, mistake):
     await put(node, "secret/team/hr/layoffs/public/db", 1)
     rules = OPERATOR | {"secret/metadata/team/*": "read", "secret/metadata/team/": "list"}
     token = await create_token(node, rules | {"secret/metadata/team/hr/+/public/*": "list"})
@@ -145,7 +145,7 @@ async def test_a_problem_prevents_all_changes_unless_the_undo_is_partial(node, m
     assert await get(node, "secret/team/removed") == "removed"
 
 
-async def test_a_version_that_was_already_destroyed_is_no_problem(node):
+async def test_a_version_that_was_already_destroyed_is_not_reported_as_a_problem(node):
     await put(node, "secret/team/db", "leaked")
     await node.request("update", "secret/destroy/team/db", versions=[1])
     assert summarize(await undo(node, mark(node))) == ({}, {})
@@ -248,7 +248,7 @@ async def test_a_caller_who_cannot_restore_a_removed_secret_learns_nothing_of_it
     assert removed.replace("team/removed", "team/none") == unknown
 
 
-async def test_more_changes_than_one_transaction_need_partial(node, mistake, monkeypatch):
+async def test_undo_beyond_the_transaction_limit_needs_the_partial_option(node, mistake, monkeypatch):
     monkeypatch.setattr(undo_module, "CHANGES_MAX", 3)
     monkeypatch.setattr(undo_module, "PARTIAL_BATCH_SECRETS", 2)
     assert "use -partial" in await reject(node, BadRequest, mistake)
@@ -293,7 +293,7 @@ async def test_the_time_must_be_a_past_rfc_3339_time(node, mistake, to):
     assert (await reject(node, BadRequest, to)).startswith("to must be")
 
 
-async def test_without_a_window_the_response_says_that_removed_secrets_are_missing():
+async def test_without_trash_retention_the_response_reports_that_removed_secrets_are_missing():
     async with running_node() as node:
         await put(node, "secret/team/db", 1)
         before = mark(node)
@@ -305,7 +305,7 @@ async def test_without_a_window_the_response_says_that_removed_secrets_are_missi
 
 
 @pytest.mark.parametrize("delay", range(6))
-async def test_a_concurrent_write_never_leaves_half_an_undo(node, mistake, delay):
+async def test_a_concurrent_write_never_leaves_an_undo_partially_applied(node, mistake, delay):
     async def write():
         for _ in range(delay):
             await asyncio.sleep(0)

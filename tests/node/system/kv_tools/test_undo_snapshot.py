@@ -54,7 +54,7 @@ async def make_mistakes(node):
     await put(node, "secret/teammate", "after")
 
 
-async def test_a_folder_returns_to_the_snapshot(node):
+async def test_folder_is_restored_to_its_state_in_the_snapshot(node):
     before, archive = await dump_folder(node, "secret/team/"), await save_snapshot(node)
     await make_mistakes(node)
     plan = await undo(node, archive, dry_run="true")
@@ -68,7 +68,7 @@ async def test_a_folder_returns_to_the_snapshot(node):
     assert (await undo(node, archive))["changes"] == []
 
 
-async def test_with_a_time_the_snapshot_supplies_only_what_it_is_known_to_have(node):
+async def test_undo_to_a_time_takes_from_the_snapshot_only_versions_known_to_be_current_then(node):
     await put(node, "secret/team/stale", "in the snapshot")
     archive = await save_snapshot(node)
     await put(node, "secret/team/stale", "at the time")
@@ -81,7 +81,7 @@ async def test_with_a_time_the_snapshot_supplies_only_what_it_is_known_to_have(n
     assert [await get(node, f"secret/team/{name}") for name in (*NAMES, "same2")] == [*NAMES, "at the time"]
 
 
-async def test_a_secret_returns_into_a_new_mount_at_the_same_path(node):
+async def test_secret_is_restored_into_a_new_mount_at_the_same_path(node):
     archive = await save_snapshot(node)
     await node.request("delete", "sys/mounts/secret")
     await node.request("update", "sys/mounts/secret", type="kv-v2")

@@ -119,7 +119,7 @@ async def test_revocation_for_a_deregistered_plugin_is_an_outage_that_uses_no_at
         await node.core.components.router.find("a/").engine.revoke_secret(Request(Operation.REVOKE, "a/creds"))
 
 
-async def test_override_serves_only_new_mounts_which_never_become_built_in(node):
+async def test_plugin_that_overrides_a_built_in_serves_only_new_mounts_which_never_fall_back(node):
     await node.request("update", "secret/data/a", data={"key": "value"})
     await node.request("update", f"{CATALOG}/kv", **ENTRY, version="1")
     await node.request("update", "sys/mounts/builtin", type="kv")
@@ -145,7 +145,7 @@ async def test_tools_for_built_in_engines_do_not_use_the_storage_of_an_override(
     )
 
 
-async def test_namespace_uses_a_plugin_only_while_it_is_opened_to_it(node):
+async def test_namespace_uses_a_plugin_only_while_the_catalog_allows_it(node):
     for name in ("team", "teams"):
         await node.request("update", f"sys/namespaces/{name}")
     await node.request("update", f"{CATALOG}/shop", **ENTRY, version="1", args=["v1.0.0"], allowed_namespaces="team/")

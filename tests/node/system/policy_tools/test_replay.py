@@ -29,7 +29,7 @@ def generate_policy(generator):
 
 
 @pytest.mark.integration
-async def test_try_names_exactly_the_requests_whose_replay_changes(node):
+async def test_policy_try_lists_exactly_the_requests_whose_decision_changes(node):
     generator = random.Random(4)
     await node.request("update", "sys/mounts/kv", type="kv")
     for name in ("app", "other"):
@@ -72,7 +72,7 @@ async def test_try_names_exactly_the_requests_whose_replay_changes(node):
     assert min(effects["allowed"], effects["denied"]) > 50
 
 
-async def test_try_changes_nothing_and_names_the_deciding_line(node):
+async def test_policy_try_changes_nothing_and_names_the_deciding_line(node):
     await node.policy("app", READ_TEAM)
     token = await log_in(node, "web", "app")
     await send(node, "read", "secret/data/team/db", token)
@@ -85,7 +85,7 @@ async def test_try_changes_nothing_and_names_the_deciding_line(node):
     assert (await try_policy(node, "", since="1h"))["changes"] == []
 
 
-async def test_a_new_constraint_is_unknown_and_an_unchanged_one_is_no_change(node):
+async def test_new_constraint_has_an_unknown_effect_and_an_unchanged_one_has_none(node):
     constrained = rule("sys/tools/random", "update", extra='allowed_parameters = { "bytes" = [] }')
     await node.policy("app", constrained)
     await node.request("update", "sys/tools/random", await node.token("app"), bytes=4)
@@ -113,7 +113,7 @@ async def test_sudo_spellings_and_paths_without_a_policy_are_decided_as_in_the_p
     ("text", "effects"),
     [(rule("cubbyhole/*", "read"), []), ("", ["denied"]), (rule("cubbyhole/x", "read"), ["unknown"])],
 )
-async def test_try_evaluates_a_path_that_is_recorded_as_a_prefix(node, text, effects):
+async def test_policy_try_evaluates_a_path_that_is_recorded_as_a_prefix(node, text, effects):
     await node.policy("app", rule("cubbyhole/*", "read", "list"))
     await send(node, "read", "cubbyhole/x", await node.token("app"))
     assert list_changes(await try_policy(node, text)) == [(effect, "read", "cubbyhole/*", 1) for effect in effects]
@@ -131,7 +131,7 @@ async def test_requests_beyond_the_limit_of_the_counters_are_not_reported_as_saf
 
 
 @pytest.mark.parametrize("mount", ["secret/data/hr", "transit/keys", "hidden-mount"])
-async def test_no_proposal_and_no_denial_distinguishes_hidden_names(mount):
+async def test_neither_a_proposed_policy_nor_a_denial_reveals_hidden_names(mount):
     async def observe(name):
         async with running_node() as node:
             await node.request("update", "sys/mounts/transit", type="transit")
@@ -150,7 +150,7 @@ async def test_no_proposal_and_no_denial_distinguishes_hidden_names(mount):
     assert mount not in repr(reports)
 
 
-async def test_try_needs_sudo_and_update_on_the_policy(node):
+async def test_policy_try_needs_sudo_and_update_on_the_policy(node):
     for text in (rule("sys/policies/try", "update", "sudo"), rule("sys/policies/*", "update")):
         await node.policy("operator", text)
         with pytest.raises(PermissionDenied):
@@ -212,7 +212,7 @@ async def test_denials_are_explained_by_caller_under_the_current_policies(node):
         ("auth/token/create", {"policies": ["application"]}, False),
     ],
 )
-async def test_try_reports_a_policy_that_does_not_exist_and_whether_it_is_held(node, path, fields, is_held):
+async def test_policy_try_reports_a_missing_policy_and_whether_it_is_assigned(node, path, fields, is_held):
     await node.request("update", path, **fields)
     assert (await try_policy(node, READ_TEAM))["unknown_policies"] == [{"name": "app", "is_held": is_held}]
     await node.policy("app", READ_TEAM)

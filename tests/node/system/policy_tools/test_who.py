@@ -90,13 +90,13 @@ async def test_hidden_paths_show_no_requests_and_hidden_holders_no_names(node):
     assert "marked" not in repr(data)
 
 
-async def test_who_needs_sudo(node):
+async def test_sys_who_requires_sudo(node):
     await node.policy("operator", rule("sys/who", "update"))
     with pytest.raises(PermissionDenied):
         await find_who(node, await node.token("operator"))
 
 
-async def test_holders_are_listed_without_usage_tracking():
+async def test_policy_holders_are_listed_without_usage_tracking():
     async with running_node(tracks_usage=False) as node:
         await node.policy("app", rule(PATH, "read"))
         await log_in(node, "web", "app")

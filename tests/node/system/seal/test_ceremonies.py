@@ -170,7 +170,7 @@ async def test_ceremony_that_is_not_listed_as_unauthenticated_needs_a_token_for_
     assert response.data["complete"]
 
 
-async def test_mandatory_token_of_a_ceremony_loses_a_use(node):
+async def test_ceremony_request_that_requires_a_token_consumes_one_token_use(node):
     await node.policy("holder", 'path "sys/rekey/init" { capabilities = ["read"] }')
     token = await node.token("holder", num_uses=1)
     node.core.seal_manager.access.configure([])

@@ -38,7 +38,7 @@ async def list_owners(node):
     return owners
 
 
-async def test_counts_by_role_with_the_last_hour(node):
+async def test_leases_are_counted_by_role_in_total_and_for_the_last_hour(node):
     await create_secret(node, await log_in(node, "web"))
     node.time += 2.5 * 3600
     await log_in(node, "batch")
@@ -75,7 +75,7 @@ async def test_token_metadata_cannot_claim_a_role(node):
 
 
 @pytest.mark.parametrize("keep_tokens", [False, True])
-async def test_revokes_one_owner_only(node, monkeypatch, keep_tokens):
+async def test_revocation_affects_only_the_leases_of_one_owner(node, monkeypatch, keep_tokens):
     monkeypatch.setattr(lease_owners, "LEASES_MAX", 2)
     tokens = {role: [await log_in(node, role) for _ in range(3)] for role in ("web", "other")}
     leases = {role: [await create_secret(node, token) for token in tokens[role]] for role in tokens}
@@ -110,7 +110,7 @@ async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(n
     assert isinstance(await node.expect_error("list", "sys/leases/owners", token, after="auth/m"), BadRequest)
 
 
-async def test_callers_own_token_is_spared(node):
+async def test_callers_own_token_is_not_revoked(node):
     await node.policy("operator", 'path "sys/leases/*" { capabilities = ["update", "sudo"] }')
     own, other = await node.token("operator"), await node.token("operator")
     (owner,) = (await list_owners(node)).values()

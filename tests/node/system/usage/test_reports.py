@@ -40,7 +40,7 @@ async def test_callers_report_has_requests_logins_and_tokens(node):
     assert callers["auth/approle/ role batch"]["id"] in (await node.request("list", "sys/leases/owners")).data["keys"]
 
 
-async def test_growth_report_compares_with_the_census_and_names_the_main_owner(node):
+async def test_growth_report_compares_with_the_stored_usage_census_and_names_the_main_owner(node):
     await log_in(node, "web")
     await write_secrets(node, "a")
     response = await report(node, "growth")
@@ -115,7 +115,7 @@ async def test_stale_warns_if_reads_were_counted_without_their_paths(node, monke
     assert "may have been read" in (await report(node, "stale")).warnings[-1]
 
 
-async def test_counting_begins_only_when_every_node_counts(node, monkeypatch):
+async def test_usage_history_starts_only_when_every_node_tracks_usage(node, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 3)
         await write_secrets(node, "db")
@@ -167,7 +167,7 @@ async def test_the_mount_lookups_of_the_cli_do_not_confirm_a_hidden_name(node):
     assert (await node.request("update", "sys/who", operator, path=path, operation="read")).data["callers"] == []
 
 
-async def test_a_secret_is_not_stale_before_it_has_had_its_path_for_the_period(node):
+async def test_a_secret_is_not_stale_until_it_has_been_at_its_path_for_the_whole_period(node):
     await write_secrets(node, "moved", "copied")
     await pass_time(node, 100 * DAY)
     for name in ("moved", "copied"):

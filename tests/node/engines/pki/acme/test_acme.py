@@ -257,7 +257,7 @@ async def test_role_restricts_the_identifiers_of_an_order(acme):
 
 
 @pytest.mark.parametrize("name", ["acme", "web-acme"])
-async def test_a_role_may_be_called_acme(acme, name):
+async def test_role_may_be_named_acme(acme, name):
     await acme.request("update", f"roles/{name}", {"allowed_domains": "example.com", "allow_subdomains": True})
     await acme.request("patch", f"roles/{name}", {"key_type": "any"})
     client = Client(acme, BASE, f"roles/{name}/acme")

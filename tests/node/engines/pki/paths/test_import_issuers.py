@@ -47,7 +47,7 @@ async def test_the_issuer_with_a_key_becomes_the_default(pki, path, order):
     assert (await issue(pki))["ca_chain"] == [issuing.pem.strip(), root.pem.strip()]
 
 
-async def test_a_default_with_a_key_changes_only_if_it_follows_the_latest_issuer(pki):
+async def test_default_issuer_with_a_key_changes_only_with_default_follows_latest_issuer(pki):
     first, second, third = (Authority(name) for name in "ABC")
     await import_bundle(pki, Authority("Keyless").pem, first.pem, first.key_pem, first.pem, first.key_pem)
     await import_bundle(pki, second.pem, second.key_pem)
@@ -160,7 +160,7 @@ async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monke
     assert (await pki.body("read", f"issuer/{ids[0]}"))["ca_chain"] == [children[0].pem]
 
 
-async def test_concurrent_imports_find_each_other(pki):
+async def test_concurrently_imported_issuers_are_linked_in_their_chains(pki):
     root = Authority()
     child = Authority("Child", root)
     response, *_ = await asyncio.gather(*(import_bundle(pki, item.pem) for item in (child, root, root)))

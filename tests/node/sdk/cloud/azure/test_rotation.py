@@ -70,7 +70,7 @@ async def test_only_the_replaced_secret_is_removed_ten_minutes_later(mount):
         mount.assert_only_the_configured_and_the_foreign_secret_remain()
 
 
-async def test_the_switch_waits_until_azure_accepts_the_secret(mount, azure):
+async def test_new_secret_is_used_only_once_azure_accepts_it(mount, azure):
     azure.lag_seconds = 300
     assert "does not accept the new key yet" in (await mount.rotate()).warnings[0]
     await advance(mount.node, 31)
@@ -80,7 +80,7 @@ async def test_the_switch_waits_until_azure_accepts_the_secret(mount, azure):
     mount.assert_only_the_configured_and_the_foreign_secret_remain()
 
 
-async def test_a_login_server_that_lacks_the_new_secret_gets_the_old_one(mount, azure):
+async def test_login_falls_back_to_the_old_secret_until_the_new_one_has_propagated(mount, azure):
     await mount.rotate()
     azure.lag_seconds = 300
     assert await mount.engine.get_client().get_tokens("https://graph.microsoft.com").get()
@@ -103,7 +103,7 @@ async def test_a_rotation_that_is_interrupted_at_any_call_leaves_a_working_mount
                 break
 
 
-async def test_an_ambiguous_hint_removes_nothing(mount):
+async def test_no_password_is_removed_if_the_secret_hint_matches_several(mount):
     mount.passwords.append(Password("twin", 0, 4e9, mount.secret[:3] + "-twin"))
     assert "cannot be told apart" in (await mount.rotate()).warnings[0]
     await advance(mount.node, 601)
@@ -159,7 +159,7 @@ async def test_a_secret_may_not_expire_before_its_rotation(mount, fields):
     await mount.write(**fields, disable_automated_rotation=True)
 
 
-async def test_a_period_rotates_the_secret(mount):
+async def test_secret_is_rotated_after_its_rotation_period(mount):
     await mount.write(rotation_period="1h")
     await advance(mount.node, 3601, 601)
     assert mount.secret != mount.application.client_secret

@@ -32,7 +32,7 @@ async def read_key_id(node):
     return (await node.request("read", CONFIG)).data["private_key_id"]
 
 
-async def test_the_old_key_is_deleted_ten_minutes_after_the_switch(node, gcp, account):
+async def test_the_old_key_is_deleted_ten_minutes_after_the_new_key_is_in_use(node, gcp, account):
     foreign, old = gcp.iam.add_key(account).id, await read_key_id(node)
     new = (await node.request("update", f"{CONFIG}/rotate-root")).data["private_key_id"]
     assert await read_key_id(node) == new
@@ -42,7 +42,7 @@ async def test_the_old_key_is_deleted_ten_minutes_after_the_switch(node, gcp, ac
     assert set(account.keys) == {foreign, new}
 
 
-async def test_the_switch_waits_until_gcp_accepts_the_key(node, gcp, account):
+async def test_new_key_is_used_only_once_gcp_accepts_it(node, gcp, account):
     gcp.lag_seconds, gcp.throttle_every, old = 60, 3, await read_key_id(node)
     response = await node.request("update", f"{CONFIG}/rotate-root")
     assert "does not accept the new key yet" in response.warnings[0]
@@ -87,7 +87,7 @@ async def test_disabling_the_mount_deletes_the_replaced_key_at_once(node, gcp, a
     assert set(account.keys) == {foreign, new}
 
 
-async def test_a_period_rotates_the_key_until_it_is_disabled(node, account):
+async def test_key_is_rotated_periodically_until_automated_rotation_is_disabled(node, account):
     first = await read_key_id(node)
     await node.request("update", CONFIG, rotation_period="30m")
     await run_due_work(node, 1200)
@@ -144,7 +144,7 @@ PLACEHOLDER = {"type": "service_account", "client_email": "a@b.test", "private_k
 
 @pytest.mark.parametrize("fields", [PLACEHOLDER, {"hello": "world"}])
 @pytest.mark.parametrize(("table", "path"), [("auth", "auth/new/config"), ("mounts", "new/config")])
-async def test_placeholder_is_stored_until_a_key_replaces_it(node, gcp, account, table, path, fields):
+async def test_placeholder_credentials_are_stored_until_a_key_replaces_them(node, gcp, account, table, path, fields):
     await node.request("update", f"sys/{table}/new", type="gcp")
     for _ in range(2):
         assert "calls to GCP fail" in (await node.request("update", path, credentials=json.dumps(fields))).warnings[0]
@@ -156,7 +156,7 @@ async def test_placeholder_is_stored_until_a_key_replaces_it(node, gcp, account,
     assert await node.request("update", f"{path}/rotate-root")
 
 
-async def test_placeholder_does_not_replace_a_key(node):
+async def test_placeholder_credentials_do_not_replace_a_key(node):
     before = await read_key_id(node)
     with pytest.raises(BadRequest, match="the configured key was kept"):
         await node.request("update", CONFIG, credentials=json.dumps(PLACEHOLDER))
@@ -164,7 +164,7 @@ async def test_placeholder_does_not_replace_a_key(node):
 
 
 @pytest.mark.parametrize("name", ["type", "token_uri", "universe_domain"])
-async def test_placeholder_must_be_of_a_google_service_account(node, name):
+async def test_placeholder_credentials_must_name_a_google_service_account(node, name):
     await node.request("update", CONFIG, credentials="")
     with pytest.raises(BadRequest, match=f"{name} must be"):
         await node.request("update", CONFIG, credentials=json.dumps(PLACEHOLDER | {name: "other"}))

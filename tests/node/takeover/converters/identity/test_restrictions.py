@@ -124,7 +124,7 @@ async def test_members_from_an_ancestor_stay_and_those_from_a_descendant_lose_al
 
 
 @pytest.mark.parametrize("key", ["packer/buckets/0", "packer/group/buckets/0", "packer/local-aliases/buckets/0", ""])
-def test_damaged_record_that_may_restrict_stops_the_takeover(tmp_path, key):
+def test_corrupt_record_that_may_restrict_access_stops_the_takeover(tmp_path, key):
     storage = SourceStorage()
     mount = put_identity(storage)
     (mount if key else storage).put(key or "sys/login-mfa/enforcement/a", b"\xff")
@@ -132,7 +132,7 @@ def test_damaged_record_that_may_restrict_stops_the_takeover(tmp_path, key):
         plan(storage, tmp_path)
 
 
-async def test_enforcement_stays_without_its_method_and_applies_in_descendants(tmp_path):
+async def test_mfa_enforcement_is_kept_without_its_method_and_applies_in_descendants(tmp_path):
     storage = SourceStorage()
     team = storage.namespace("team")
     for namespace in (storage, team):

@@ -17,7 +17,7 @@ def put_user(namespace, token="", **fields):
     return put_lease(namespace, "db/creds/app", USER, token, **fields)
 
 
-async def test_lease_keeps_its_times_and_expires_only_if_its_token_has_ended(tmp_path):
+async def test_lease_keeps_its_times_and_expires_early_only_if_its_token_is_invalid(tmp_path):
     storage = SourceStorage()
     storage.mount("db/", "database")
     token = put_token(storage)
@@ -38,7 +38,7 @@ async def test_lease_keeps_its_times_and_expires_only_if_its_token_has_ended(tmp
     assert node.report["due"]["expired_leases"] == {"db/": 3}
 
 
-async def test_lease_in_a_namespace_is_scheduled_and_ends_with_an_ancestors_token_or_its_batch_token(tmp_path):
+async def test_lease_in_a_namespace_is_scheduled_and_revoked_with_an_ancestors_token_or_its_batch_token(tmp_path):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")
     tenant.mount("db/", "database")

@@ -19,7 +19,7 @@ def lookup(node, token, namespace=None):
     return (tree.open(namespace.id) if namespace else tree.root).components.tokens.lookup(token)
 
 
-async def test_dead_tokens_are_dropped_with_their_descendants_without_consent(tmp_path):
+async def test_invalid_tokens_are_dropped_with_their_descendants_without_consent(tmp_path):
     storage = SourceStorage()
     dead = [
         put_token(storage, expires_in=0),
@@ -40,7 +40,7 @@ async def test_dead_tokens_are_dropped_with_their_descendants_without_consent(tm
     assert (list_reasons(node.report), node.report["items"]["tokens"]) == ({}, 2)
 
 
-async def test_token_with_a_restriction_that_cannot_be_held_is_omitted_with_its_descendants(tmp_path):
+async def test_token_with_an_unsupported_restriction_is_omitted_with_its_descendants(tmp_path):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")
     sibling = storage.namespace("sibling")
@@ -121,7 +121,7 @@ async def test_legacy_fields_of_tokens_and_roles_apply(tmp_path):
     assert list(list_reasons(node.report)) == ["auth/token/roles/contradictory"]
 
 
-async def test_signed_form_is_echoed_and_accepted_only_for_a_carried_token(tmp_path):
+async def test_server_side_consistent_token_is_echoed_and_accepted_only_for_a_carried_token(tmp_path):
     storage = SourceStorage()
     signed = sign_token(put_token(storage))
     async with taken_over(storage, tmp_path) as node:
@@ -135,7 +135,7 @@ async def test_signed_form_is_echoed_and_accepted_only_for_a_carried_token(tmp_p
         assert lookup(node, signed) is None
 
 
-async def test_cubbyholes_share_the_fate_of_their_tokens(tmp_path):
+async def test_cubbyholes_are_carried_or_dropped_with_their_tokens(tmp_path):
     storage = SourceStorage()
     cubbyholes = storage.mount("cubbyhole/", "cubbyhole")
     tenant = storage.namespace("tenant")
