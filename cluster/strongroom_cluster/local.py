@@ -208,7 +208,7 @@ class LocalLog:
             if not proposal.future.done():
                 proposal.future.set_exception(ProposalOutcomeUnknown("the log failed while writing"))
         self._reject_proposals(queued, "the log failed before writing")
-        _log.error("log failed", error=str(error), applied_index=self._machine.applied_index)
+        _log.error("storage log failed", error=str(error), applied_index=self._machine.applied_index)
         self._on_failure(error)
 
     def _reject_proposals(

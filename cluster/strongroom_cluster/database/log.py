@@ -397,6 +397,8 @@ class DatabaseLog(NotifyingLog):
 
     def _fail_log(self, error: BaseException) -> None:
         if self.state is not LeadershipState.FAILED:
-            _log.error("log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index)
+            _log.error(
+                "storage log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index
+            )
             self._notifier.set_state(LeadershipState.FAILED)
             self._on_failure(error)

@@ -123,8 +123,9 @@ class PostgresqlSession:
             self._context.has_standbys = False  # the operator may remove them instead of granting the privilege
             if not self._context.has_logged_verify_failure:
                 self._context.has_logged_verify_failure = True
-                reason = f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}"
-                _log.warning(reason)
+                _log.warning(
+                    "reads fail: with synchronous standbys they must commit; see grants.sql", reason=str(error)
+                )
             raise
 
     async def take_leadership(self, term: int, address: str) -> int:

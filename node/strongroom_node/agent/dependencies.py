@@ -149,7 +149,7 @@ class DependencyStore:
         if isinstance(fetch_result.value, PEMBundle) and fetch_result.value.certificate:
             entry.expires_at = self._clock.monotonic() + fetch_result.value.not_after - self._clock.time()
         if entry.failures:
-            _log.info("secret recovered", secret=str(entry.dependency))
+            _log.info("secret fetch recovered", secret=str(entry.dependency))
             entry.failures, entry.error = 0, ""
             self._on_status()
         if previous is None or not fetch_result.is_same(previous):

@@ -110,7 +110,7 @@ class MountManager:
             try:
                 await tear_down(self._components.router.get_route(mount).engine)
             except RequestError as error:
-                _log.error("external objects of a disabled mount remain", path=mount.path, error=str(error))
+                _log.error("cannot delete the external objects of a disabled mount", path=mount.path, error=str(error))
 
     async def _taint_mount(self, mount: Mount) -> Mount:
         """Make the mount reject new requests, so that no lease is issued during the revocation."""

@@ -146,7 +146,7 @@ class RevocationQueues:
                 await self._record_results(queue, batch, results)
                 self._batch_finished.set()
         except StorageError as error:
-            _log.warning("expiration paused", error=type(error).__name__)
+            _log.warning("lease expiration failed; retrying", error=type(error).__name__)
         finally:
             self._queued_ids.difference_update(queue.queued)
             queue.queued.clear()
@@ -171,7 +171,7 @@ class RevocationQueues:
             self._waited_intent_ids.update(lease.id for lease in await self._revoker.claim_intents(intents))
             self._index.notify_due()
         except StorageError as error:
-            _log.warning("expiration paused", error=type(error).__name__)
+            _log.warning("lease expiration failed; retrying", error=type(error).__name__)
         finally:
             self._queued_ids.difference_update(lease.id for lease in intents)
             self._index.evict_cached(intents)

@@ -152,7 +152,7 @@ class TaskRunner:
                     count += 1
             await tx.commit()
         if count:
-            _log.warning("tasks rescheduled, a clock was ahead", count=count)
+            _log.warning("tasks rescheduled after a backward clock step or clock skew", count=count)
 
     async def _start_applied_tasks(self) -> float | None:
         after = ""
@@ -218,7 +218,7 @@ class TaskRunner:
                 after = replace(task, at=due_time, attempts=attempts, error=text)
             await self._store_outcome(key, task, after)
         except StorageError as error:
-            _log.warning("task paused", task=key, error=type(error).__name__)
+            _log.warning("task hit a storage error; retrying", task=key, error=type(error).__name__)
         finally:
             self._running_by_system[system] -= 1
             if not self._running_by_system[system]:

@@ -85,7 +85,7 @@ class ExpirationWorker:
                     next_at = await self.scan_due()
                     await self._run_pending_tidies()
                 except StorageError as error:
-                    _log.warning("expiration paused", error=type(error).__name__)
+                    _log.warning("lease expiration failed; retrying", error=type(error).__name__)
                     next_at = self._now() + 1.0
                 await self._sleep_until_due(next_at)
                 await asyncio.sleep(max(0.0, started_at + ROUND_SECONDS - time.monotonic()))

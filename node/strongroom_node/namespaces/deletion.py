@@ -48,14 +48,18 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
     if has_leases and not record.is_forced:
         return False
     if has_leases:
-        _log.warning("leases abandoned", namespace=record.path, count=tree.ledger.get(record.id).usage.leases)
+        _log.warning(
+            "leases deleted without revocation", namespace=record.path, count=tree.ledger.get(record.id).usage.leases
+        )
     for mount in components.mounts.all().values():
         try:
             await runtime.mount_manager.tear_down(mount)
         except Exception as error:  # no engine may prevent a forced deletion
             if not record.is_forced or is_fatal_error(error):
                 raise
-            _log.error("external objects of a disabled mount remain", path=mount.path, error=type(error).__name__)
+            _log.error(
+                "cannot delete the external objects of a disabled mount", path=mount.path, error=type(error).__name__
+            )
         components.lockout.delete_for_mount(mount.accessor)
     await _purge(tree, components, record)
     tree.evict(record.id)

@@ -62,7 +62,7 @@ class NamespaceScheduler:
                 try:
                     next_at = await self.start_due_visits()
                 except StorageError as error:
-                    _log.warning("expiration paused", error=type(error).__name__)
+                    _log.warning("namespace scheduler failed; retrying", error=type(error).__name__)
                     await asyncio.sleep(STORAGE_RETRY_SECONDS)
                     continue
                 self._sleeps_until = next_at
@@ -124,7 +124,7 @@ class NamespaceScheduler:
                 )
                 await self._postpone(work)
         except Exception as error:  # noqa: BLE001 -- the entry stays due
-            _log.warning("expiration paused", error=type(error).__name__)
+            _log.warning("namespace scheduler failed; retrying", error=type(error).__name__)
             await asyncio.sleep(STORAGE_RETRY_SECONDS)
         finally:
             self._running.discard((work.namespace_id, work.kind))

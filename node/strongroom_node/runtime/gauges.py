@@ -106,7 +106,7 @@ class UsageCollector:
         try:
             self._metrics.usage = [reading async for reading in self._scan_usage()]
         except StorageError as error:
-            _log.debug("usage was not counted", error=type(error).__name__)
+            _log.debug("usage gauge collection failed", error=type(error).__name__)
 
     async def _scan_usage(self) -> AsyncIterator[MetricReading]:
         barrier = self._core.components.barrier

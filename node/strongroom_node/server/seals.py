@@ -55,7 +55,11 @@ class SealReloader:
             return False
         self._stanzas.append((seal, stanza))
         seal_manager.stage_seal(seal)
-        _log.warning("new seal staged, run operator change-seal unless it is adopted", kind=seal.kind, seal=repr(seal))
+        _log.warning(
+            "new seal staged; run operator change-seal unless it is adopted automatically",
+            kind=seal.kind,
+            seal=repr(seal),
+        )
         return True
 
 

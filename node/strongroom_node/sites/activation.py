@@ -137,7 +137,7 @@ async def update_primary(
         links={link.id: link},
     )
     await context.store.write(state)
-    _log.warning("primary updated", primary=link.id, needs_copy=not can_continue)
+    _log.warning("replication primary changed", primary=link.id, needs_copy=not can_continue)
 
 
 def _require_secondary(state: SiteState) -> None:

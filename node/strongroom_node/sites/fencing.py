@@ -52,4 +52,4 @@ async def observe_peer(context: SiteContext, sender: Link, peer: SiteView) -> No
         _log.info("following the new primary", primary=link.id, timeline=latest.number)
     else:
         await store.write(fence(state, context.site_id, peer))
-        _log.error("site fenced, another one was promoted", primary=link.id, timeline=latest.number)
+        _log.error("site fenced: another site was promoted to primary", primary=link.id, timeline=latest.number)

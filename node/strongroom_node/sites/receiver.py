@@ -94,7 +94,7 @@ class LogReceiver:
             report = await build_loss_report(context, state.surviving)
             state = replace(self._store.read_latest(), needs_report=False, own_report=report.id)
             await self._store.write(state, loss_report.build_records(report))
-            _log.warning("lost writes listed", changes=len(report.changes), exact=report.is_exact)
+            _log.warning("loss report created", changes=len(report.changes), exact=report.is_exact)
             return 0.0
         if state.phase is Phase.COPYING:
             if self._consecutive_copies:

@@ -130,7 +130,9 @@ async def test_durability_check_on_reads_needs_its_privilege_only_with_synchrono
         async with asyncio.timeout(20):
             while await log.confirm_leadership(log.active_term) is not None:
                 await asyncio.sleep(0.01)
-        assert any("permission denied for function pg_logical_emit_message" in entry["event"] for entry in logs)
+        assert any(
+            "permission denied for function pg_logical_emit_message" in entry.get("reason", "") for entry in logs
+        )
         grants = GRANTS.read_text().replace("strongroom", harness.table).replace("'vault'", "'keeper'")
         ask(server, grants.replace("TO vault", "TO keeper"))
         assert (await harness.start("b")).backend.get(b"k") is not None

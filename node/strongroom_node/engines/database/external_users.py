@@ -101,7 +101,10 @@ async def _create_user(
             await _delete_user(database, username, secret.internal["revocation_statements"])
         except RequestError as error:
             _log.error(
-                "database user without a lease remains", mount=engine.mount.path, user=username, error=str(error)
+                "cannot delete a database user that has no lease",
+                mount=engine.mount.path,
+                user=username,
+                error=str(error),
             )
         raise
 

@@ -151,7 +151,7 @@ class RootRotation(ABC, Generic[Change]):
                 await self.run_deletion(name)
             except RequestError as error:
                 details = {"key": name.partition("-")[0], "rotation": repr(change), "error": str(error)}
-                _log.error("root key of a disabled mount remains", path=self._mount_path, **details)
+                _log.error("cannot delete a root credential of a disabled mount", path=self._mount_path, **details)
 
     async def _start(self) -> Change:
         self._attempt = ""

@@ -155,7 +155,9 @@ async def test_disabling_the_mount_deletes_persistent_applications_or_names_them
     azure.is_down = True
     with capture_logs() as logs:
         await mount.node.request("delete", "sys/mounts/azure")
-    (error,) = (line["error"] for line in logs if line["event"] == "external objects of a disabled mount remain")
+    (error,) = (
+        line["error"] for line in logs if line["event"] == "cannot delete the external objects of a disabled mount"
+    )
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
 

@@ -192,7 +192,9 @@ class UserRevocation:
             is_administrator, is_inherited = rows[0] if rows else (False, True)  # the server reports a missing role
             if not is_administrator:
                 return self._plan_reassignment(user, quote_sql(new_owner, '"'), is_inherited=is_inherited)
-            _log.warning("objects not reassigned to an administrator", user=user.name, reassign_to=new_owner)
+            _log.warning(
+                "objects not reassigned: the new owner is an administrator", user=user.name, reassign_to=new_owner
+            )
         prefix = f"revoked-{user.oid}-"
         if user.name.startswith(prefix) or not user.has_no_login_or_privileges:
             return f"DROP ROLE {_quote_name(user)}"  # fails, with the server's list of what is left

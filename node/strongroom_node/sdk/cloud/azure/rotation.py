@@ -149,7 +149,11 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         try:  # the mount uses another application now, which may have no access to this one
             await self._remove_passwords(self._connect(change, change.secret or change.old_secret), change, key)
         except SystemRejected as error:
-            _log.warning("secret of a former application not removed", client_id=change.client_id, error=str(error))
+            _log.warning(
+                "cannot remove the client secret of the previously configured application",
+                client_id=change.client_id,
+                error=str(error),
+            )
 
     async def _remove_passwords(self, client: AzureClient, change: SecretRotation, key: RootKey) -> None:
         if change.has_duplicates:

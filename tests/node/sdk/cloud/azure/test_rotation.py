@@ -138,7 +138,7 @@ async def test_disabling_the_mount_during_an_outage_logs_the_replaced_secret(mou
     azure.is_down = True
     with capture_logs() as logs:
         await mount.disable()
-    (line,) = (line for line in logs if line["event"] == "root key of a disabled mount remains")
+    (line,) = (line for line in logs if line["event"] == "cannot delete a root credential of a disabled mount")
     assert (line["key"], mount.application.client_id in line["rotation"]) == ("old", True)
     assert mount.application.client_secret not in str(logs)
 
