@@ -45,7 +45,11 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
     """
     uid, gid = resolve_owner(options.user, options.group)
     existing = _stat_regular_file(path)
-    if existing is not None and _has_attributes(existing, options.mode, uid, gid) and _holds(path, existing, contents):
+    if (
+        existing is not None
+        and _has_attributes(existing, options.mode, uid, gid)
+        and _has_contents(path, existing, contents)
+    ):
         return False
     if options.create_directories:
         path.parent.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
@@ -148,7 +152,7 @@ def _has_attributes(status: os.stat_result, mode: int, uid: int, gid: int) -> bo
     return mode in (0, stat.S_IMODE(status.st_mode)) and uid in (-1, status.st_uid) and gid in (-1, status.st_gid)
 
 
-def _holds(path: Path, status: os.stat_result, contents: bytes) -> bool:
+def _has_contents(path: Path, status: os.stat_result, contents: bytes) -> bool:
     try:
         return status.st_size == len(contents) and path.read_bytes() == contents
     except PermissionError:  # the agent may write a file that only the application can read

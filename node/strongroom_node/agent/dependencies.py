@@ -106,7 +106,7 @@ class DependencyStore:
                     entry.task = entry.task or tasks.create_task(self._track(entry))
 
     def _handle_login(self) -> None:
-        """Repeat the writes whose results end with the old token, and retry what failed with that token."""
+        """Repeat the writes whose results expire with the old token, and retry what failed with that token."""
         for entry in self._entries.values():
             if entry.failures or (entry.fetch_result is not None and entry.fetch_result.expires_with_token):
                 entry.outdated.set()

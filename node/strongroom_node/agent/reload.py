@@ -16,9 +16,9 @@ def merge_reloaded(current: AgentConfig, reloaded: AgentConfig) -> tuple[AgentCo
     reloadable = _RELOADABLE
     if (current.exec is None) != (reloaded.exec is None) or current.auto_auth is None:
         reloadable = frozenset({"log_level"})  # the new templates would have no child process, or no token
-    settings, pending_settings = _merge(current.template_config, reloaded.template_config, _RELOADABLE_SETTINGS)
-    config, pending = _merge(replace(current, template_config=reloaded.template_config), reloaded, reloadable)
-    return replace(config, template_config=settings), pending + pending_settings
+    settings, template_needs_restart = _merge(current.template_config, reloaded.template_config, _RELOADABLE_SETTINGS)
+    config, needs_restart = _merge(replace(current, template_config=reloaded.template_config), reloaded, reloadable)
+    return replace(config, template_config=settings), needs_restart + template_needs_restart
 
 
 def _merge(current: Any, reloaded: Any, reloadable: frozenset[str]) -> tuple[Any, list[str]]:

@@ -1,4 +1,4 @@
-"""What all parts of a running agent share: its configuration, clock and metrics."""
+"""The state that all components of a running agent share: its configuration, clock and metrics."""
 
 import asyncio
 import math

@@ -1,4 +1,4 @@
-"""Assembles an agent from its plan, and runs its parts until it is stopped, finishes or fails."""
+"""Assembles an agent from its plan, and runs its components until it is stopped, finishes or fails."""
 
 import asyncio
 import sys
@@ -28,7 +28,7 @@ from strongroom_node.agent.supervisor import Supervisor
 if TYPE_CHECKING:
     from strongroom_node.agent.proxy.service import ProxyService
 
-_Part = Callable[[], Coroutine[None, None, None]]
+_Component = Callable[[], Coroutine[None, None, None]]
 
 _log: Final = structlog.get_logger("agent")
 
@@ -37,7 +37,7 @@ class Agent:
     """An agent or proxy. It has no process-wide state; `run.py` adds signals, the log and the PID file."""
 
     def __init__(self, plan: AgentPlan, options: AgentOptions, clock: Clock) -> None:
-        """Create the parts and bind the listeners. Nothing is sent yet. Raises AgentFailed."""
+        """Create the components and bind the listeners. Nothing is sent yet. Raises AgentFailed."""
         config = plan.config
         self.runtime = Runtime(config, clock, AgentMetrics(config.program, config.telemetry.metrics_prefix))
         self.auth: AutoAuth | None = None
@@ -46,24 +46,24 @@ class Agent:
         self._renderer: Renderer | None = None
         self._proxy: ProxyService | None = None
         self._sessions: list[Session] = []
-        self._parts: list[_Part] = []
+        self._components: list[_Component] = []
         """Each runs as a task until the agent stops."""
         self._exit_conditions: list[asyncio.Event] = []
         """What `exit_after_auth` waits for, in order."""
         self._stopped = asyncio.Event()
         self._exit_code = 0
         try:
-            self._add_parts(plan)
+            self._add_components(plan)
         except SettingsInvalid as error:
             raise AgentFailed(str(error)) from None
 
-    def _add_parts(self, plan: AgentPlan) -> None:
+    def _add_components(self, plan: AgentPlan) -> None:
         self._add_auto_auth(plan)
         self._add_proxy(plan)
         if self.auth is not None and plan.config.program == "agent":
             self._add_templates(plan, self.auth)
         if self.auth is not None and plan.config.exit_after_auth and self.supervisor is None:
-            self._parts.append(self._exit_when_written)
+            self._components.append(self._exit_when_written)
 
     def _add_auto_auth(self, plan: AgentPlan) -> None:
         config = plan.config.auto_auth
@@ -72,7 +72,7 @@ class Agent:
         session = self._open_session(build_login_settings(config.method, plan.config.vault, plan.settings), "auto-auth")
         self.auth = AutoAuth(self.runtime, config, session)
         sinks = [Sink(self.runtime, sink, self.auth) for sink in config.sinks]
-        self._parts += [self.auth.run, *(sink.run for sink in sinks)]
+        self._components += [self.auth.run, *(sink.run for sink in sinks)]
         self._exit_conditions += [self.auth.has_logged_in, *(sink.written for sink in sinks)]
 
     def _add_templates(self, plan: AgentPlan, auth: AutoAuth) -> None:
@@ -85,11 +85,11 @@ class Agent:
         commands = CommandRunner(self.runtime, environ)
         if config.exec is not None:
             self.supervisor = Supervisor(self.runtime, config.exec, self._options.environ)
-            self._parts.append(self._exit_with_child)
+            self._components.append(self._exit_with_child)
         on_variables = None if self.supervisor is None else self.supervisor.update
         self._renderer = Renderer(self.runtime, store, commands, environ, on_variables)
         self._renderer.set_templates(plan.templates)
-        self._parts += [store.run, self._renderer.run, commands.run]
+        self._components += [store.run, self._renderer.run, commands.run]
         self._exit_conditions += [self._renderer.complete, commands.idle]
 
     def _add_proxy(self, plan: AgentPlan) -> None:
@@ -100,10 +100,10 @@ class Agent:
 
             session = self._open_session(plan.settings, "proxying")
             self._proxy = service.ProxyService(self.runtime, session, self.auth, self.stop)
-            self._parts.append(self._proxy.run)
+            self._components.append(self._proxy.run)
 
     def _open_session(self, settings: Settings, subsystem: str, connections_max: int = 0) -> Session:
-        """Create a session without retries of its own: each part backs off by its own rules."""
+        """Create a session without retries of its own: each component backs off by its own rules."""
         config = self.runtime.config
         session = Session(
             settings._replace(retries_max=0), clock=self.runtime.clock, connections_max=connections_max or sys.maxsize
@@ -116,7 +116,7 @@ class Agent:
         """Run until the agent is stopped or finishes, and return its exit code. Raises AgentFailed."""
         try:
             async with asyncio.TaskGroup() as group:
-                tasks = [group.create_task(part()) for part in self._parts]
+                tasks = [group.create_task(component()) for component in self._components]
                 await self._stopped.wait()
                 for task in tasks:
                     task.cancel()
@@ -143,11 +143,11 @@ class Agent:
             _log.error("reload failed; the previous configuration stays in effect", error=error)
         if plan.errors:
             return None
-        config, pending = merge_reloaded(self.runtime.config, plan.config)
+        config, needs_restart = merge_reloaded(self.runtime.config, plan.config)
         self.runtime.config = config
-        if pending:
-            _log.warning("some changes need a restart", settings=",".join(pending))
-        if self._renderer is not None and not {"templates", "env_templates"}.intersection(pending):
+        if needs_restart:
+            _log.warning("some changes need a restart", settings=",".join(needs_restart))
+        if self._renderer is not None and not {"templates", "env_templates"}.intersection(needs_restart):
             self._renderer.set_templates(plan.templates)
         for session in self._sessions:
             try:

@@ -81,29 +81,29 @@ class AnchorStore:
                 self._put_anchor(tx, node, link)
         await tx.commit()
 
-    def _put_anchor(self, tx: Transaction, node: str, report: ReportedLink) -> None:
-        days = tx.list_page(report.chain)
-        latest = tx.get_checked(f"{report.chain}/{days[-1]}", _decode_anchor) if days else None
-        if latest is not None and report.number <= latest.number:
-            if report.number < latest.number or report.hash != latest.hash:
+    def _put_anchor(self, tx: Transaction, node: str, link: ReportedLink) -> None:
+        days = tx.list_page(link.chain)
+        latest = tx.get_checked(f"{link.chain}/{days[-1]}", _decode_anchor) if days else None
+        if latest is not None and link.number <= latest.number:
+            if link.number < latest.number or link.hash != latest.hash:
                 _log.error(
                     "audit records are missing on a node",
                     node=node,
-                    device=report.device,
+                    device=link.device,
                     anchored=latest.number,
-                    reported=report.number,
+                    reported=link.number,
                 )
             return
         now = self._now()
         today = datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%d")
-        anchor = Anchor(node, report.device, report.number, report.hash, now)
-        tx.put(f"{report.chain}/{today}", msgspec.msgpack.encode(anchor))
+        anchor = Anchor(node, link.device, link.number, link.hash, now)
+        tx.put(f"{link.chain}/{today}", msgspec.msgpack.encode(anchor))
         for day in sorted({*days, today})[:-DAYS_MAX]:
-            tx.delete(f"{report.chain}/{day}")
+            tx.delete(f"{link.chain}/{day}")
 
 
-def _is_well_formed(report: ReportedLink) -> bool:
-    return bool(_CHAIN.fullmatch(report.chain) and _HASH.fullmatch(report.hash)) and 0 < report.number < 1 << 63
+def _is_well_formed(link: ReportedLink) -> bool:
+    return bool(_CHAIN.fullmatch(link.chain) and _HASH.fullmatch(link.hash)) and 0 < link.number < 1 << 63
 
 
 def _decode_anchor(packed: bytes) -> Anchor:

@@ -31,7 +31,7 @@ RESPONSE_WITHHELD: Final = (
     "failed to store the audit record of the response, so the response is withheld; the request may have been executed"
 )
 
-_DEVICES: Final = "sys/audit"
+_DEVICES_PATH: Final = "sys/audit"
 
 
 class AuditFailed(Internal):
@@ -211,7 +211,9 @@ def _create_builder(device: AuditDevice) -> EntryBuilder:
 def _is_device_request(request: Request) -> bool:
     """Return whether the request lists, enables or disables devices, which requires sudo."""
     return (
-        request.path.startswith(_DEVICES) and request.path[len(_DEVICES) :][:1] in {"", "/"} and not request.namespace
+        request.path.startswith(_DEVICES_PATH)
+        and request.path[len(_DEVICES_PATH) :][:1] in {"", "/"}
+        and not request.namespace
     )
 
 

@@ -86,7 +86,7 @@ class ChainRange(NamedTuple):
 
 
 class VerificationReport(NamedTuple):
-    """The result of a verification; `runs` by chain id."""
+    """The result of a verification. `runs` maps each chain ID to the range of its records that was read."""
 
     records: int
     runs: dict[str, ChainRange]
@@ -106,7 +106,7 @@ def verify_lines(
     It is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number,
     as it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
     """
-    runs: dict[str, ChainRange] = {}
+    ranges: dict[str, ChainRange] = {}
     anchored: dict[str, Mapping[int, str]] = {}
     faults: list[ChainFault] = []
     count = line_number = 0
@@ -119,14 +119,21 @@ def verify_lines(
             count += 1
             if record.chain not in anchored:
                 anchored[record.chain] = get_anchors(record.chain)
-            run = runs.get(record.chain)
-            word = anchored[record.chain].get(record.link.number)
-            faults += [ChainFault(line_number, description) for description in _find_faults(text, record, run, word)]
-            first, last_anchored = (record.link.number, 0) if run is None else (run.first, run.last_anchored)
-            runs[record.chain] = ChainRange(first, record.link, last_anchored if word is None else record.link.number)
+            chain_range = ranges.get(record.chain)
+            anchored_hash = anchored[record.chain].get(record.link.number)
+            faults += [
+                ChainFault(line_number, description)
+                for description in _find_faults(text, record, chain_range, anchored_hash)
+            ]
+            first, last_anchored = (
+                (record.link.number, 0) if chain_range is None else (chain_range.first, chain_range.last_anchored)
+            )
+            ranges[record.chain] = ChainRange(
+                first, record.link, last_anchored if anchored_hash is None else record.link.number
+            )
         if len(faults) >= FAULTS_MAX:
-            return VerificationReport(count, runs, faults)
-    for chain, run in runs.items():
+            return VerificationReport(count, ranges, faults)
+    for chain, chain_range in ranges.items():
         latest = max(anchored[chain], default=0)
         if not latest:
             faults.append(
@@ -134,28 +141,38 @@ def verify_lines(
                     0, f"the cluster has no anchor for chain {chain}, unless the chain started in the last few seconds"
                 )
             )
-        elif run.last.number < latest and not is_archive:
-            missing = _describe_gap(run.last.number + 1, latest, f" of chain {chain}")
+        elif chain_range.last.number < latest and not is_archive:
+            missing = _describe_gap(chain_range.last.number + 1, latest, f" of chain {chain}")
             faults.append(ChainFault(0, f"{missing} at the end: the log is truncated, or the device is lagging"))
-    return VerificationReport(count, runs, faults if count else [*faults, ChainFault(0, "the log contains no records")])
+    return VerificationReport(
+        count, ranges, faults if count else [*faults, ChainFault(0, "the log contains no records")]
+    )
 
 
-def _find_faults(line: bytes, record: ChainedRecord, run: ChainRange | None, word: str | None) -> Iterator[str]:
+def _find_faults(
+    line: bytes, record: ChainedRecord, chain_range: ChainRange | None, anchored_hash: str | None
+) -> Iterator[str]:
     number = record.link.number
     if not is_hash_valid(line, record):
         yield f"record {number} was changed"
-    if word is not None and word != record.link.hash:
+    if anchored_hash is not None and anchored_hash != record.link.hash:
         yield f"is another record {number} than the cluster knows"
-    before = ChainLink() if run is None and number == 1 else None if run is None else run.last
-    if before is None:
+    previous_link = (
+        ChainLink() if chain_range is None and number == 1 else None if chain_range is None else chain_range.last
+    )
+    if previous_link is None:
         return
-    if number <= before.number:
-        yield f"record {number} comes again, behind {before.number}"
-    elif number > before.number + 1:
-        yield _describe_gap(before.number + 1, number - 1)
-    elif record.previous != before.hash:
+    if number <= previous_link.number:
+        yield f"record {number} comes again, behind {previous_link.number}"
+    elif number > previous_link.number + 1:
+        yield _describe_gap(previous_link.number + 1, number - 1)
+    elif record.previous != previous_link.hash:
         yield f"record {number} does not follow the one before"
 
 
-def _describe_gap(first: int, last: int, where: str = "") -> str:
-    return f"record {first}{where} is missing" if first == last else f"records {first} to {last}{where} are missing"
+def _describe_gap(first: int, last: int, chain_suffix: str = "") -> str:
+    return (
+        f"record {first}{chain_suffix} is missing"
+        if first == last
+        else f"records {first} to {last}{chain_suffix} are missing"
+    )

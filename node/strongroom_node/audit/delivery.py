@@ -129,11 +129,11 @@ class DeviceDelivery:
             self.last_error, self._retry_seconds = "", 0.0
         self._delivered_event.set()
         self._on_delivered()
-        has_all = self.position >= self._spool.end
-        if not has_all:
+        is_caught_up = self.position >= self._spool.end
+        if not is_caught_up:
             self._wake_event.set()
         if self.position >= end:
-            self._behind_since = None if has_all else started_at
+            self._behind_since = None if is_caught_up else started_at
             await asyncio.sleep(compute_delay(self._delivered))
 
     async def _back_off_after_failure(self, error: Exception) -> None:

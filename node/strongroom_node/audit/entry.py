@@ -29,7 +29,7 @@ _SECRET_HEADERS: Final = frozenset({"authorization", "cookie", "x-vault-token"})
 """Headers that are hashed even if the configuration asks for their plain value."""
 
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
-_NOTHING: Final[frozenset[str]] = frozenset()
+_NO_KEYS: Final[frozenset[str]] = frozenset()
 
 
 class EntryFormat(NamedTuple):
@@ -86,9 +86,9 @@ class _RequestMembers(msgspec.Struct):
 class EntryBuilder:
     """The builder of one device's entries."""
 
-    def __init__(self, hasher: Hasher, style: EntryFormat) -> None:
+    def __init__(self, hasher: Hasher, entry_format: EntryFormat) -> None:
         self.hasher = hasher
-        self._style = style
+        self._entry_format = entry_format
         self._common: dict[tuple[object, ...], _CommonPart] = {}
         self._cached_data: dict[str, _CachedData] = {}
 
@@ -138,16 +138,16 @@ class EntryBuilder:
     # --- hashing
 
     def _hash_text(self, value: str) -> str:
-        return value if self._style.log_raw else self.hasher.hash_text(value)
+        return value if self._entry_format.log_raw else self.hasher.hash_text(value)
 
     def _hash_accessor(self, value: str) -> str:
-        return self._hash_text(value) if self._style.hmac_accessor else value
+        return self._hash_text(value) if self._entry_format.hmac_accessor else value
 
     def _hash_tree(self, value: Any, unhashed_keys: tuple[str, ...]) -> Any:
         return (
             value
-            if self._style.log_raw
-            else self.hasher.hash_data(value, frozenset(unhashed_keys) if unhashed_keys else _NOTHING)
+            if self._entry_format.log_raw
+            else self.hasher.hash_data(value, frozenset(unhashed_keys) if unhashed_keys else _NO_KEYS)
         )
 
     # --- the request
@@ -216,8 +216,8 @@ class EntryBuilder:
             setting = headers.get(name.lower())
             if setting is not None:
                 value = values.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
-                is_hidden = setting.get("hmac") or name.lower() in _SECRET_HEADERS
-                audited_headers.setdefault(name.lower(), []).append(self._hash_text(value) if is_hidden else value)
+                is_hashed = setting.get("hmac") or name.lower() in _SECRET_HEADERS
+                audited_headers.setdefault(name.lower(), []).append(self._hash_text(value) if is_hashed else value)
         return audited_headers
 
     # --- the response
@@ -246,12 +246,12 @@ class EntryBuilder:
         cached = self._cached_data.get(request.path)
         if cached is not None and cached.source is source and cached.mount is mount:
             return cached.data
-        if self._style.elide_list_responses and request.operation in LISTS:
+        if self._entry_format.elide_list_responses and request.operation in LISTS:
             data = _elide_list_keys(data)
         hashed = self._hash_tree(
             _omit_unrecorded_fields(request, data), mount.config.audit_non_hmac_response_keys if mount else ()
         )
-        if source is None or self._style.log_raw:  # never cache plaintext
+        if source is None or self._entry_format.log_raw:  # never cache plaintext
             return hashed
         encoded = msgspec.Raw(_encode(hashed))
         if len(encoded) <= CACHED_DATA_BYTES_MAX:
@@ -325,8 +325,10 @@ def _format_caller(
 
 
 def _format_granting_policies(request: Request) -> list[dict[str, Any]]:
-    home = request.resolved_namespace if request.auth is not None and request.auth.namespace else ROOT_NAMESPACE
-    namespaces = request.granting_namespaces or (home,) * len(request.granting_policies)
+    token_namespace = (
+        request.resolved_namespace if request.auth is not None and request.auth.namespace else ROOT_NAMESPACE
+    )
+    namespaces = request.granting_namespaces or (token_namespace,) * len(request.granting_policies)
     return [
         {"name": name, "namespace_id": namespace.id, **_omit_empty(namespace_path=namespace.path), "type": "acl"}
         for name, namespace in zip(request.granting_policies, namespaces, strict=True)

@@ -79,13 +79,15 @@ class Hasher:
             value = _decode(value)
             kind = type(value)
         if kind is dict:
-            text = self.hash_text
+            hash_text = self.hash_text
             hashed = {}
             for name, item in value.items():
                 kind = type(item)
                 if kind is str:
                     hashed[name] = (
-                        item if name in unhashed_keys or (item[10:11] == "T" and is_timestamp(item)) else text(item)
+                        item
+                        if name in unhashed_keys or (item[10:11] == "T" and is_timestamp(item))
+                        else hash_text(item)
                     )
                 elif kind in _PLAIN or (
                     name in unhashed_keys and kind in _LISTS and all(type(element) is str for element in item)

@@ -22,7 +22,7 @@ def parse_flag(options: Mapping[str, str], name: str, *, default: bool = False) 
     return text in _TRUE
 
 
-def parse_seconds(options: Mapping[str, str], name: str, default: float, longest: float) -> float:
+def parse_seconds(options: Mapping[str, str], name: str, default: float, seconds_max: float) -> float:
     """Parse a positive duration option into seconds. Raises BadRequest."""
     text = options.get(name)
     if text is None:
@@ -31,15 +31,15 @@ def parse_seconds(options: Mapping[str, str], name: str, default: float, longest
         value = parse_duration(text)
     except DurationInvalid:
         raise BadRequest(f'option "{name}" is no duration') from None
-    if not 0 < value <= longest:
-        raise BadRequest(f'option "{name}" must be above 0 and at most {longest:.0f} seconds')
+    if not 0 < value <= seconds_max:
+        raise BadRequest(f'option "{name}" must be above 0 and at most {seconds_max:.0f} seconds')
     return value
 
 
 def parse_entry_format(options: Mapping[str, str]) -> EntryFormat:
     """Parse the format options of a device. Raises BadRequest."""
-    if (form := options.get("format", "json")) not in {"", "json"}:
-        raise BadRequest(f'unknown format type "{form[:40]}"')
+    if (format_name := options.get("format", "json")) not in {"", "json"}:
+        raise BadRequest(f'unknown format type "{format_name[:40]}"')
     return EntryFormat(
         log_raw=parse_flag(options, "log_raw"),
         hmac_accessor=parse_flag(options, "hmac_accessor", default=True),

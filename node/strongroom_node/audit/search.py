@@ -23,7 +23,7 @@ SCAN_BYTES_MAX: Final = 64 << 20
 BLOCK_BYTES: Final = 256 << 10
 """Small enough that the thread never holds the GIL for long."""
 
-DISORDER_SECONDS: Final = 300.0
+OUT_OF_ORDER_SECONDS: Final = 300.0
 """Nodes that share a file deliver their records independently, so a search continues this far beyond its start time."""
 
 NAMESPACE_DEPTH_MAX: Final = 8
@@ -158,7 +158,7 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
                     return SearchResult(tuple(accesses), accesses[-1].time, position)
         if oldest := _decode_record(block.partition(b"\n")[0], prefix):
             searched_from = _format_time(oldest.time)
-            if oldest.time.timestamp() < query.start_time - DISORDER_SECONDS:
+            if oldest.time.timestamp() < query.start_time - OUT_OF_ORDER_SECONDS:
                 break
         if offset and end - offset >= SCAN_BYTES_MAX:
             return SearchResult(tuple(accesses), searched_from, (inode, offset))

@@ -185,7 +185,7 @@ class Spool:
             raise
         self.close()
         self._file, self._is_torn = file, False
-        self._grow(SpoolPosition(number, len(header)))
+        self._advance_end(SpoolPosition(number, len(header)))
 
     def _append_data(self, data: bytes) -> None:
         segment, offset = self.end
@@ -199,9 +199,9 @@ class Spool:
             self._is_torn = False
             raise
         self._is_torn = False
-        self._grow(SpoolPosition(segment, offset + len(data)))
+        self._advance_end(SpoolPosition(segment, offset + len(data)))
 
-    def _grow(self, end: SpoolPosition) -> None:
+    def _advance_end(self, end: SpoolPosition) -> None:
         with self._sizes_lock:
             self._sizes[end.segment] = end.offset
         self.end = end

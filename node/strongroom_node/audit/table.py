@@ -11,7 +11,7 @@ from strongroom_storage.barrier.barrier import Barrier
 DEVICES_MAX: Final = 16
 """Limited because every request costs entries for each device."""
 
-_RECORD: Final = "devices"
+_DEVICES_KEY: Final = "devices"
 
 
 class AuditDevice(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,23 +39,23 @@ class DeviceTable:
 
     def all(self) -> Mapping[str, AuditDevice]:
         """Return all devices, as the same object until one is enabled or disabled. Raises BarrierSealed."""
-        return self._view.get_checked(_RECORD, _decode_devices) or _NONE
+        return self._view.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
 
     async def add(self, device: AuditDevice) -> None:
         """Enable a device. Raises BadRequest if its path is in use or there are too many devices."""
         with self._view.transaction() as tx:
-            before = tx.get_checked(_RECORD, _decode_devices) or _NONE
-            require_free_path(device.path, before)
-            tx.put(_RECORD, msgspec.msgpack.encode({**before, device.path: device}))
+            devices = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+            require_free_path(device.path, devices)
+            tx.put(_DEVICES_KEY, msgspec.msgpack.encode({**devices, device.path: device}))
         await tx.commit()
 
     async def remove(self, path: str) -> bool:
         """Disable the device at a path, if there is one."""
         with self._view.transaction() as tx:
-            before = tx.get_checked(_RECORD, _decode_devices) or _NONE
-            after = {device_path: device for device_path, device in before.items() if device_path != path}
-            if len(after) < len(before):
-                tx.put(_RECORD, msgspec.msgpack.encode(after))
+            devices = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+            remaining_devices = {device_path: device for device_path, device in devices.items() if device_path != path}
+            if len(remaining_devices) < len(devices):
+                tx.put(_DEVICES_KEY, msgspec.msgpack.encode(remaining_devices))
         return await tx.commit() > 0
 
 
@@ -67,7 +67,7 @@ def require_free_path(path: str, devices: Mapping[str, AuditDevice]) -> None:
         raise BadRequest(f"the limit of {DEVICES_MAX} audit devices has been reached")
 
 
-_NONE: Final[Mapping[str, AuditDevice]] = {}
+_NO_DEVICES: Final[Mapping[str, AuditDevice]] = {}
 
 
 def _decode_devices(packed: bytes) -> dict[str, AuditDevice]:

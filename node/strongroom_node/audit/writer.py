@@ -45,7 +45,7 @@ class SpoolWriter:
         self._batch: list[tuple[str, bytes]] = []
         self._future: WriteFuture | None = None
         self._writing: asyncio.Future[float] | None = None
-        self._pace = SyncSpeed()
+        self._sync_speed = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
         self._failed_at = self._logged_at = float("-inf")
 
@@ -83,7 +83,7 @@ class SpoolWriter:
             return
         # Hash here rather than on the thread: both need the GIL, so the thread would gain nothing.
         encoded = self._spool.encode_records(records)
-        if not self._pace.is_slow:
+        if not self._sync_speed.is_slow:
             try:
                 seconds = self._write_to_spool(encoded)
             except OSError as error:
@@ -111,7 +111,7 @@ class SpoolWriter:
         self._flush_batch()
 
     def _acknowledge_batch(self, future: WriteFuture, seconds: float) -> None:
-        self._pace.record_sync(seconds)
+        self._sync_speed.record_sync(seconds)
         self.write_seconds.observe(seconds)
         self._failed_at = float("-inf")
         future.resolve(0)

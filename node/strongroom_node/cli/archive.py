@@ -125,12 +125,12 @@ def _read_header(stream: gzip.GzipFile) -> tuple[str, int] | None:
 
 def _read_content(stream: gzip.GzipFile, size: int) -> Any:
     """Yield the chunks of a file, then skip the padding of its last block."""
-    missing = size
-    while missing:
-        chunk = stream.read(min(missing, CHUNK_BYTES))
+    remaining_bytes = size
+    while remaining_bytes:
+        chunk = stream.read(min(remaining_bytes, CHUNK_BYTES))
         if not chunk:
             raise CorruptArchive("it is cut short")
-        missing -= len(chunk)
+        remaining_bytes -= len(chunk)
         yield chunk
     _read_exactly(stream, -size % BLOCK_BYTES)
 

@@ -81,9 +81,9 @@ def _complete_flags(flags: tuple[Flag, ...], previous: str, last: str) -> list[s
     name, equals, typed_prefix = last.partition("=")
     if equals and name in flags_by_name:
         return [f"{name}={choice}" for choice in flags_by_name[name].choices if choice.startswith(typed_prefix)]
-    before = flags_by_name.get(previous)
-    if before is not None and before.choices and before.kind not in {"bool", "*bool"}:
-        return _filter_by_prefix(list(before.choices), last)
+    previous_flag = flags_by_name.get(previous)
+    if previous_flag is not None and previous_flag.choices and previous_flag.kind not in {"bool", "*bool"}:
+        return _filter_by_prefix(list(previous_flag.choices), last)
     return (
         _filter_by_prefix([name for name, flag in flags_by_name.items() if not flag.is_hidden], last)
         if last[:1] == "-"

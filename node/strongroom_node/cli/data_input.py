@@ -11,9 +11,13 @@ from strongroom_node.cli.streams import STDIN, Streams, read_file
 
 _PARSE_ERROR: Final = "Failed to parse K=V data"
 _VALUE_WARNING: Final = 'WARNING! The value of "{key}" {what}, which is kept as part of it. To leave it out: {instead}'
-_EMPTY: Final = 'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
+_BLANK_VALUE_WARNING: Final = (
+    'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
+)
 _SSH_KEY: Final = re.compile(r"(ssh|ecdsa|sk)-\S+ AAAA")
-_BASE64: Final = "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
+_BASE64_HINT: Final = (
+    "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
+)
 
 
 def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
@@ -79,10 +83,12 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
     try:
         value = decode_value(content, path or STDIN)
     except ValueError as error:
-        raise ValueError(_BASE64.format(reason=error, file=path or "FILE", key=key)) from error
+        raise ValueError(_BASE64_HINT.format(reason=error, file=path or "FILE", key=key)) from error
     if not value.strip():
         streams.print_stderr(
-            _EMPTY.format(source=path or STDIN, state="only white space" if value else "no content", key=key)
+            _BLANK_VALUE_WARNING.format(
+                source=path or STDIN, state="only white space" if value else "no content", key=key
+            )
         )
         return value
     if value.startswith("\ufeff"):

@@ -8,7 +8,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.lookup import find_similar_names
 
-VERSIONED: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")
+KV_V2_PREFIXES: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys", "config")
 """The path prefixes of KV version 2. Secrets are stored under the first two."""
 
 
@@ -44,13 +44,15 @@ def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     if not mounts or find_mount(path, mounts):
         return ""
     first, _, rest = path.partition("/")
-    stores = [mount for mount, details in mounts.items() if details.get("type") in ("kv", "generic")]
-    similar_mounts = find_similar_names(f"{first}/", stores)
-    suggestion = f"{similar_mounts[0]}{rest}" if similar_mounts else f"{stores[0]}{path}" if len(stores) == 1 else ""
+    kv_mounts = [mount for mount, details in mounts.items() if details.get("type") in ("kv", "generic")]
+    similar_mounts = find_similar_names(f"{first}/", kv_mounts)
+    suggestion = (
+        f"{similar_mounts[0]}{rest}" if similar_mounts else f"{kv_mounts[0]}{path}" if len(kv_mounts) == 1 else ""
+    )
     reason = f"No engine that this token may use is mounted at {first}/."
     if suggestion:
         return f"{reason} Did you mean {suggestion}?"
-    return f"{reason} K/V engines are at {', '.join(stores)}." if stores else reason
+    return f"{reason} K/V engines are at {', '.join(kv_mounts)}." if kv_mounts else reason
 
 
 def find_misplaced_policy_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
@@ -76,5 +78,5 @@ def _can_match_kv_v2(key: str) -> bool:
     """Return whether a policy path, relative to a KV version 2 mount, can match anything."""
     first, slash, _ = key.partition("/")
     if not slash and first.endswith("*"):
-        return any(part.startswith(first[:-1]) for part in VERSIONED)
-    return first in {"", "+", *VERSIONED} or "{{" in first
+        return any(part.startswith(first[:-1]) for part in KV_V2_PREFIXES)
+    return first in {"", "+", *KV_V2_PREFIXES} or "{{" in first

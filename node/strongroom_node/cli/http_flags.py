@@ -40,7 +40,7 @@ HTTP_FLAGS: Final = (
     _declare_flag("wrap-ttl", 'Wrap the response in a token with this TTL ("30s", "5m").', "WRAP_TTL", kind="string"),
 )
 
-_TEXTS: Final = {
+_STRING_SETTINGS: Final = {
     "ca-cert": "ca_cert",
     "ca-path": "ca_path",
     "client-cert": "client_cert",
@@ -53,8 +53,10 @@ _TEXTS: Final = {
 def build_client_settings(flags: Flags, environment: Mapping[str, str]) -> Settings:
     """Return the settings from the environment, overridden by the flags. Raises SettingsInvalid."""
     settings = settings_from_environment(environment)
-    texts = {field: flags.get_string(name) for name, field in _TEXTS.items() if flags.is_provided(name)}
-    settings = settings._replace(**texts)  # type: ignore[arg-type]  # every one of these fields is a text
+    string_settings = {
+        field: flags.get_string(name) for name, field in _STRING_SETTINGS.items() if flags.is_provided(name)
+    }
+    settings = settings._replace(**string_settings)  # type: ignore[arg-type]  # every one of these fields is a text
     if flags.is_provided("address"):
         settings = settings._replace(address=flags.get_string("address"))
     if flags.is_provided("agent-address"):
@@ -69,10 +71,10 @@ def build_client_settings(flags: Flags, environment: Mapping[str, str]) -> Setti
 
 def _normalize_wrap_ttl(text: str) -> str:
     try:
-        length = parse_duration(text) if text else 0
+        nanoseconds = parse_duration(text) if text else 0
     except ValueError as error:
         raise SettingsInvalid(f'invalid value "{text}" for flag -wrap-ttl: {error}') from error
-    return format_duration(length) if length > 0 else ""
+    return format_duration(nanoseconds) if nanoseconds > 0 else ""
 
 
 def _build_headers(flags: Flags, settings: Settings) -> tuple[tuple[str, str], ...]:

@@ -141,8 +141,8 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
     return USAGE_ERROR
 
 
-def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> int:
-    flags, streams, program = command.list_flags(), setting.streams, setting.program
+def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:
+    flags, streams, program = command.list_flags(), invocation.streams, invocation.program
     words = match.rest[: match.rest.index("--")] if "--" in match.rest else match.rest
     if any(word in HELP_WORDS for word in words):
         from strongroom_node.cli.help import format_command_help
@@ -154,17 +154,17 @@ def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> 
             f'WARNING! "{program} {match.legacy}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
     try:
-        parsed = parse_flags(flags, match.rest, setting.environment, passes_arguments=command.passes_arguments)
+        parsed = parse_flags(flags, match.rest, invocation.environment, passes_arguments=command.passes_arguments)
         if parsed.unparsed:
             streams.print_stderr(
                 "Command flags must be provided before positional arguments. "
                 f"The following arguments will not be parsed as flags: [{','.join(parsed.unparsed)}]",
             )
-        context = Context(program, parsed.arguments, parsed.flags, streams, setting.environment)
+        context = Context(program, parsed.arguments, parsed.flags, streams, invocation.environment)
         _check_usage(command, context)
         return command.run(context)
     except DryRun as dry_run:
-        return _print_dry_run(dry_run, parsed.flags.get_bool("output-policy"), setting)
+        return _print_dry_run(dry_run, parsed.flags.get_bool("output-policy"), invocation)
     except CommandFailed as error:
         if str(error):
             streams.print_stderr(str(error))
@@ -239,15 +239,15 @@ def _check_usage(command: Command, context: Context) -> None:
         raise UsageFailed(f"Too many arguments (expected {command.describe_argument_count()}, got {count})")
 
 
-def _print_dry_run(dry_run: DryRun, is_policy: bool, setting: Invocation) -> int:
+def _print_dry_run(dry_run: DryRun, is_policy: bool, invocation: Invocation) -> int:
     if is_policy:
         from strongroom_node.cli.output_policy import build_policy
 
-        setting.streams.print_line(build_policy(dry_run.request))
+        invocation.streams.print_line(build_policy(dry_run.request))
     else:
         from strongroom_client.request import format_curl_command
 
-        setting.streams.print_line(format_curl_command(dry_run.request, setting.program))
+        invocation.streams.print_line(format_curl_command(dry_run.request, invocation.program))
     return OK
 
 

@@ -35,11 +35,11 @@ def format_yaml(value: Any) -> str:
     return dump_yaml(value).rstrip("\n")
 
 
-def format_value(value: Any, style: str) -> str:
+def format_value(value: Any, output_format: str) -> str:
     """Format a value as JSON or YAML. Raises UsageFailed for "pretty", which only a few commands support."""
-    if style == "yaml":
+    if output_format == "yaml":
         return format_yaml(value)
-    if style == "pretty":
+    if output_format == "pretty":
         raise UsageFailed(PRETTY_UNSUPPORTED)
     return format_json(value)
 
@@ -135,12 +135,12 @@ def build_secret_rows(secret: ResponseEnvelope) -> list[Row]:
     """Return the table rows of a secret: lease, token, wrapping, then the data sorted by key."""
     rows: list[Row] = []
     if secret.lease_duration > 0:
-        length = format_seconds(secret.lease_duration)
+        duration = format_seconds(secret.lease_duration)
         if secret.lease_id:
-            rows += [("lease_id", secret.lease_id), ("lease_duration", length)]
+            rows += [("lease_id", secret.lease_id), ("lease_duration", duration)]
             rows.append(("lease_renewable", format_go_value(secret.renewable)))
         else:
-            rows.append(("refresh_interval", length))
+            rows.append(("refresh_interval", duration))
     if secret.auth is not None:
         rows += build_auth_rows(secret.auth)
     if secret.wrap_info is not None:
@@ -157,11 +157,11 @@ def build_auth_rows(auth: Body) -> list[Row]:
     requirement = auth.get("mfa_requirement")
     if isinstance(requirement, dict):
         return _build_mfa_rows(requirement)
-    length = auth.get("lease_duration") or 0
+    duration = auth.get("lease_duration") or 0
     rows = [
         ("token", str(auth.get("client_token") or "")),
         ("token_accessor", str(auth.get("accessor") or "")),
-        ("token_duration", format_seconds(length) if length else INFINITY),
+        ("token_duration", format_seconds(duration) if duration else INFINITY),
         ("token_renewable", format_go_value(bool(auth.get("renewable")))),
         ("token_policies", format_quoted_list(auth.get("token_policies"))),
         ("identity_policies", format_quoted_list(auth.get("identity_policies"))),

@@ -101,10 +101,10 @@ def _list_declared_paths(context: Context, directory: str) -> set[str]:
 
 def _find_next_segments(patterns: Iterable[list[str]], segments: list[str]) -> Iterable[str]:
     for parts in patterns:
-        before, rest = parts[: len(segments)], parts[len(segments) :]
+        leading_segments, rest = parts[: len(segments)], parts[len(segments) :]
         if (
             rest
             and "{" not in rest[0]
-            and all("{" in part or part == word for part, word in zip(before, segments, strict=True))
+            and all("{" in part or part == word for part, word in zip(leading_segments, segments, strict=True))
         ):
             yield rest[0] + ("/" if len(rest) > 1 else "")

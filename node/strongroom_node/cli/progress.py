@@ -187,16 +187,16 @@ def format_seconds(seconds: float) -> str:
 class CountingReader:
     """A file wrapper that reports how many bytes have been read."""
 
-    def __init__(self, file: BinaryIO, read: Callable[[int], object]) -> None:
+    def __init__(self, file: BinaryIO, on_read: Callable[[int], object]) -> None:
         self._file = file
-        self._read = read
+        self._on_read = on_read
         self.fileno = file.fileno
         self.seek = file.seek
 
     def read(self, size: int = -1) -> bytes:
         """Read bytes and report the new file position."""
         data = self._file.read(size)
-        self._read(self._file.tell())
+        self._on_read(self._file.tell())
         return data
 
 

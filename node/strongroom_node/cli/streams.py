@@ -116,15 +116,15 @@ def _read_hidden(descriptor: int) -> str:
     """Read one line with terminal echo disabled, and always restore the terminal settings."""
     import termios
 
-    before = termios.tcgetattr(descriptor)
-    hidden = before[:]
-    hidden[3] &= ~termios.ECHO
-    hidden[3] |= termios.ICANON | termios.ISIG
-    termios.tcsetattr(descriptor, termios.TCSAFLUSH, hidden)
+    saved_attributes = termios.tcgetattr(descriptor)
+    no_echo_attributes = saved_attributes[:]
+    no_echo_attributes[3] &= ~termios.ECHO
+    no_echo_attributes[3] |= termios.ICANON | termios.ISIG
+    termios.tcsetattr(descriptor, termios.TCSAFLUSH, no_echo_attributes)
     try:
         line = bytearray()
         while (byte := os.read(descriptor, 1)) not in {b"", b"\n"}:
             line += byte
     finally:
-        termios.tcsetattr(descriptor, termios.TCSAFLUSH, before)
+        termios.tcsetattr(descriptor, termios.TCSAFLUSH, saved_attributes)
     return line.decode("utf-8", "surrogateescape").rstrip("\r")

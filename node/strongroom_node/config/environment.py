@@ -54,8 +54,8 @@ def apply_environment(
         legacy_address = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if legacy_address:
             changes["api_addr"] = legacy_address
-    unlocked = read_variable(environ, "DISABLE_USER_LOCKOUT")
-    if unlocked is not None and parse_value(*unlocked, values.read_boolean):
+    lockout_variable = read_variable(environ, "DISABLE_USER_LOCKOUT")
+    if lockout_variable is not None and parse_value(*lockout_variable, values.read_boolean):
         changes["user_lockout"] = {"all": {"disable_lockout": True}}
     if config.storage is not None:
         changes["storage"] = _override_storage(config.storage, environ)

@@ -13,5 +13,5 @@ def suggest_name(item: Item, valid_keys: Iterable[str]) -> str:
             return f"{key.text} in line {key.position.line} was read as a part of it; a comment begins with #"
     from difflib import get_close_matches  # noqa: PLC0415 -- a valid configuration does not need it
 
-    close = get_close_matches(item.name.lower(), names, 1, 0.75)
-    return f"did you mean {close[0]}?" if close else ""
+    close_matches = get_close_matches(item.name.lower(), names, 1, 0.75)
+    return f"did you mean {close_matches[0]}?" if close_matches else ""

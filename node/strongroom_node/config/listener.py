@@ -146,9 +146,9 @@ _NESTED_BLOCKS: Final[dict[str, type[Any]]] = {
     "profiling": ListenerProfiling,
     "inflight_requests_logging": ListenerInFlight,
 }
-_SIGNING: Final = re.compile(r"[^/\s](\S*[^/\s])?/sign/[^/\s]+")
+_PKI_SIGN_PATH: Final = re.compile(r"[^/\s](\S*[^/\s])?/sign/[^/\s]+")
 _DEFAULT_ADDRESSES: Final = {"tcp": "127.0.0.1:8200", "unix": "/run/vault.sock"}
-_HIDDEN: Final = frozenset({"tls_acme_eab_mac_key"})
+_SECRET_SETTINGS: Final = frozenset({"tls_acme_eab_mac_key"})
 
 
 def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
@@ -167,7 +167,9 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     settings["address"] = settings.get("address") or _DEFAULT_ADDRESSES[settings["type"]]
     if "tls_cipher_suites" in settings:
         settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, report)
-    listener = ListenerConfig(**settings, sanitized={k: v for k, v in to_plain(block.body).items() if k not in _HIDDEN})
+    listener = ListenerConfig(
+        **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k not in _SECRET_SETTINGS}
+    )
     _check_listener(listener, block.position)
     try:
         return _apply_defaults(listener)
@@ -242,7 +244,7 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
 def _check_pki(listener: ListenerConfig, position: Position) -> None:
     if listener.tls_cert_file or listener.tls_key_file:
         raise HCLError(position, "tls_pki_path and tls_cert_file exclude each other")
-    if _SIGNING.fullmatch(listener.tls_pki_path) is None:
+    if _PKI_SIGN_PATH.fullmatch(listener.tls_pki_path) is None:
         raise HCLError(position, "tls_pki_path must be MOUNT/sign/ROLE, as pki/sign/node")
     if not listener.tls_pki_names or not all(name and name.isascii() for name in listener.tls_pki_names):
         raise HCLError(position, "tls_pki_names must have the host names and addresses at which clients call this node")

@@ -95,15 +95,17 @@ def merge_sources(
 ) -> LoadedConfig:
     """Merge sources into one configuration; later sources take precedence. Raises ConfigInvalid."""
     base = base or ServerConfig()
-    start = SourceLocation("the built-in configuration")
-    state = _MergedSettings(listeners=[(listener, start) for listener in base.listeners], seals=list(base.seals))
+    builtin_location = SourceLocation("the built-in configuration")
+    state = _MergedSettings(
+        listeners=[(listener, builtin_location) for listener in base.listeners], seals=list(base.seals)
+    )
     try:
         for source in sources:
             _add_source(state, source)
         return _finalize_config(state, base, environ, is_reload=is_reload, storage_types=storage_types)
     except ConfigInvalid as error:
-        read = [f"read: {source}" for source in sources]
-        error.details = (*read, *(f"warning: {notice}" for notice in state.notices))
+        source_details = [f"read: {source}" for source in sources]
+        error.details = (*source_details, *(f"warning: {notice}" for notice in state.notices))
         raise
 
 
@@ -195,9 +197,9 @@ def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) 
 
 def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:
     """Append a listener, or replace an earlier one with the same address, which could not be bound twice."""
-    for index, (previous, where) in enumerate(state.listeners):
+    for index, (previous, previous_location) in enumerate(state.listeners):
         if (previous.type, previous.address) == (listener.type, listener.address):
-            text = f"listener on {listener.address} replaces the one configured at {where}"
+            text = f"listener on {listener.address} replaces the one configured at {previous_location}"
             state.notices.append(ConfigNotice(text, location))
             state.listeners[index] = (listener, location)
             return
@@ -225,13 +227,13 @@ def _resolve_lease_ttls(config: ServerConfig, locations: Mapping[str, SourceLoca
 
     0 selects the built-in value, and an unset default is capped at the maximum.
     """
-    longest = config.max_lease_ttl or LEASE_TTL_SECONDS
-    default = config.default_lease_ttl or min(LEASE_TTL_SECONDS, longest)
-    if default > longest:
+    max_ttl = config.max_lease_ttl or LEASE_TTL_SECONDS
+    default = config.default_lease_ttl or min(LEASE_TTL_SECONDS, max_ttl)
+    if default > max_ttl:
         if "default_lease_ttl" in locations:
             raise ConfigInvalid(f"{locations['default_lease_ttl']}: default_lease_ttl is longer than max_lease_ttl")
-        default = longest
-    return replace(config, default_lease_ttl=default, max_lease_ttl=longest)
+        default = max_ttl
+    return replace(config, default_lease_ttl=default, max_lease_ttl=max_ttl)
 
 
 def _check_config(config: ServerConfig, storage_types: Collection[str] | None) -> None:

@@ -36,8 +36,8 @@ class ConfigNotice:
 
     def __str__(self) -> str:
         """Return the message with its location and hint."""
-        where = "" if self.location is None else f" at {self.location}"
-        return f"{self.text}{where}{self.hint and ': '}{self.hint}"
+        location_suffix = "" if self.location is None else f" at {self.location}"
+        return f"{self.text}{location_suffix}{self.hint and ': '}{self.hint}"
 
 
 class NoticeCollector:

@@ -9,7 +9,7 @@ from strongroom_node.config.decode import decode_block
 from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, Literal, Value
 
-_NAMES: Final[Mapping[str, str]] = {
+_SETTING_NAMES: Final[Mapping[str, str]] = {
     "shamir": "",
     "static": "current_key_id current_key previous_key_id previous_key",
     "transit": (
@@ -64,7 +64,7 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     if not kind:
         raise HCLError(block.position, "seal type must be specified")
     kind = kind.lower()
-    valid_keys = _NAMES[kind].split() if kind in _NAMES else [item.name for item in block.body.items]
+    valid_keys = _SETTING_NAMES[kind].split() if kind in _SETTING_NAMES else [item.name for item in block.body.items]
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {
         name: (name, values.read_string) for name in valid_keys
     }

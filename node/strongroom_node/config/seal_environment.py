@@ -65,15 +65,15 @@ _CREDENTIALS: Final = frozenset({"access_key", "secret_key", "session_token"})
 
 def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig:
     """Return the stanza with the environment variables of its seal type applied."""
-    written = {name: value for name, value in seal.settings.items() if value}
-    if str(written.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
+    stanza_settings = {name: value for name, value in seal.settings.items() if value}
+    if str(stanza_settings.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal
     environment_settings = _read_variables(seal.type, environ)
-    preserved = set(written) if seal.disabled else _STANZA_PRECEDENCE & set(written)
+    preserved = set(stanza_settings) if seal.disabled else _STANZA_PRECEDENCE & set(stanza_settings)
     if seal.type == "transit" and any(name.startswith("tls_") for name in seal.settings):
         preserved |= {name for name in environment_settings if name.startswith("tls_")}
     if seal.type == "awskms":
-        if seal.disabled and _CREDENTIALS & set(written):
+        if seal.disabled and _CREDENTIALS & set(stanza_settings):
             preserved |= _CREDENTIALS
         elif {"access_key", "secret_key"} <= set(environment_settings):
             environment_settings = (

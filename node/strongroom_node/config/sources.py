@@ -27,9 +27,9 @@ class ConfigSource:
 
 def read_variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:
     """Return the name and value of `BAO_<name>`, else of `VAULT_<name>`. An empty variable counts as unset."""
-    for full in (f"BAO_{name}", f"VAULT_{name}"):
-        if environ.get(full):
-            return full, environ[full]
+    for variable_name in (f"BAO_{name}", f"VAULT_{name}"):
+        if environ.get(variable_name):
+            return variable_name, environ[variable_name]
     return None
 
 
@@ -88,5 +88,5 @@ def _read_config_file(file: Path) -> str:
         return raw.decode()
     except UnicodeDecodeError as error:
         line = raw.count(b"\n", 0, error.start) + 1
-        where = "it is UTF-16" if raw.startswith((b"\xff\xfe", b"\xfe\xff")) else f"see line {line}"
-        raise ConfigInvalid(f"{file}: not UTF-8, {where}; save it as UTF-8") from None
+        hint = "it is UTF-16" if raw.startswith((b"\xff\xfe", b"\xfe\xff")) else f"see line {line}"
+        raise ConfigInvalid(f"{file}: not UTF-8, {hint}; save it as UTF-8") from None

@@ -124,11 +124,11 @@ class Lexer:
 
     def _scan_slow_path(self) -> TokenType:
         """Scan a token that the fast pattern did not match."""
-        text, before = self._text, self.end
+        text, previous_end = self._text, self.end
         self._skip_blank()
         self.offset = offset = self.end
         if offset >= len(text):
-            if before == offset and self._kind in ("IDENT", "NUMBER", "FLOAT", "BOOL"):
+            if previous_end == offset and self._kind in ("IDENT", "NUMBER", "FLOAT", "BOOL"):
                 self._eof_steps = 1  # the original scanner counts the character that terminates such a token
             self._kind = "EOF"
             self.offset = offset + self._eof_steps
@@ -139,7 +139,7 @@ class Lexer:
         self._tokens_left -= 1
         if self._tokens_left < 0:
             raise self.build_error("too many tokens")
-        self._kind = self._scan_json_token() if self._is_json else self._token()
+        self._kind = self._scan_json_token() if self._is_json else self._scan_hcl_token()
         return self._kind
 
     def _skip_blank(self) -> None:
@@ -160,7 +160,7 @@ class Lexer:
         self.value, self.end = value, end
         return kind
 
-    def _token(self) -> TokenType:
+    def _scan_hcl_token(self) -> TokenType:
         text, offset = self._text, self.offset
         char = text[offset]
         if char == '"':
@@ -169,7 +169,7 @@ class Lexer:
             return self._scan_heredoc()
         if match := _NUMBER.match(text, offset):
             is_float = bool(match[1] or match[2] or match[0].lstrip("-").startswith("."))
-            return self._number(match[0], is_float, match.end())
+            return self._accept_number(match[0], is_float, match.end())
         return self._scan_symbol()
 
     def _scan_symbol(self) -> TokenType:
@@ -179,7 +179,7 @@ class Lexer:
             raise self.build_unexpected_token_error(reasons.get(char, "illegal char"))
         return self._accept_token(self._symbols[char], None, self.offset + 1)
 
-    def _number(self, text: str, is_float: bool, end: int) -> TokenType:
+    def _accept_number(self, text: str, is_float: bool, end: int) -> TokenType:
         if len(text) > _DIGITS_MAX:
             raise self.build_error("number has too many digits")
         if is_float:
@@ -262,7 +262,7 @@ class Lexer:
                 raise self.build_error(str(error)) from None
             return self._accept_token("STRING", value, match.end())
         if match := _JSON_NUMBER.match(text, offset):
-            return self._number(match[0], bool(match[1] or match[2]), match.end())
+            return self._accept_number(match[0], bool(match[1] or match[2]), match.end())
         if match := _JSON_WORD.match(text, offset):
             if match[0] == "null":
                 return self._accept_token("NULL", None, match.end())

@@ -34,19 +34,19 @@ def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
         yield from _unfold_blocks(block_labels, item.value, labels - len(block_labels), item)
 
 
-def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, start: Item | Value) -> Iterator[Block]:
+def _unfold_blocks(labels: tuple[str, ...], value: Value, missing_labels: int, start: Item | Value) -> Iterator[Block]:
     if isinstance(value, ListValue):
         for part in value.items:
-            yield from _unfold_blocks(labels, part, missing, part)
+            yield from _unfold_blocks(labels, part, missing_labels, part)
         return
     if not isinstance(value, ObjectValue):
         return
-    if missing <= 0 or not value.items or not all(_holds_objects(item) for item in value.items):
+    if missing_labels <= 0 or not value.items or not all(_holds_objects(item) for item in value.items):
         yield Block(labels, value, start)
         return
     for item in value.items:
         block_labels = tuple(key.text for key in item.keys)
-        yield from _unfold_blocks(labels + block_labels, item.value, missing - len(block_labels), item)
+        yield from _unfold_blocks(labels + block_labels, item.value, missing_labels - len(block_labels), item)
 
 
 def _holds_objects(item: Item) -> bool:

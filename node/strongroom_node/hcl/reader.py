@@ -21,8 +21,8 @@ def parse(text: str, limits: Limits = _DEFAULT_LIMITS) -> ObjectValue:
     if text[:1] == "\ufeff":
         text = text[1:]
     if text.lstrip(" \t\r\n").startswith("{"):
-        return _JSONReader(text, limits).document()
-    return _Reader(text, limits).document()
+        return _JSONReader(text, limits).parse_document()
+    return _Reader(text, limits).parse_document()
 
 
 class _Scanner:
@@ -57,7 +57,7 @@ class _Scanner:
 class _Reader(_Scanner):
     """A recursive-descent parser for HCL 1, with the grammar and error messages of the original."""
 
-    def document(self) -> ObjectValue:
+    def parse_document(self) -> ObjectValue:
         return ObjectValue(self._parse_items("EOF"), 0, self._source)
 
     def _parse_items(self, end: TokenType) -> tuple[Item, ...]:
@@ -82,18 +82,18 @@ class _Reader(_Scanner):
             kind = lexer.next()
         if kind == "ASSIGN" and len(keys) == 1:
             assigned_at = lexer.offset
-            return Item(tuple(keys), self._value(), assigned_at)
+            return Item(tuple(keys), self._parse_value(), assigned_at)
         if kind == "LBRACE" and keys:
             return Item(tuple(keys), self._parse_object(), -1)
         raise lexer.build_unexpected_token_error(_describe_item_error(kind, keys))
 
-    def _value(self) -> Value:
+    def _parse_value(self) -> Value:
         kind = self._lexer.next()
         literal = _LITERALS.get(kind)
         if literal is not None:
             return self._build_literal(literal)
         if kind == "LBRACK":
-            return self._list()
+            return self._parse_list()
         if kind == "LBRACE":
             return self._parse_object()
         raise (
@@ -109,7 +109,7 @@ class _Reader(_Scanner):
         self._depth_left += 1
         return ObjectValue(items, offset, self._source)
 
-    def _list(self) -> ListValue:
+    def _parse_list(self) -> ListValue:
         self._descend()
         lexer = self._lexer
         offset = lexer.offset
@@ -128,7 +128,7 @@ class _Reader(_Scanner):
             elif kind == "LBRACE":
                 items.append(self._parse_object())
             elif kind == "LBRACK":
-                items.append(self._list())
+                items.append(self._parse_list())
             else:
                 raise lexer.build_unexpected_token_error(f"unexpected token while parsing list: {kind}")
         self._depth_left += 1
@@ -151,7 +151,7 @@ class _JSONReader(_Scanner):
 
     is_json = True
 
-    def document(self) -> ObjectValue:
+    def parse_document(self) -> ObjectValue:
         self._lexer.next()
         root_object = self._parse_object()
         kind = self._lexer.next()
@@ -159,14 +159,14 @@ class _JSONReader(_Scanner):
             raise self._lexer.build_unexpected_token_error(f"expected: EOF got: {kind}")
         return root_object
 
-    def _value(self, kind: TokenType) -> Value:
+    def _parse_value(self, kind: TokenType) -> Value:
         literal = _LITERALS.get(kind)
         if literal is not None:
             return self._build_literal(literal)
         if kind == "LBRACE":
             return self._parse_object()
         if kind == "LBRACK":
-            return self._list()
+            return self._parse_list()
         raise self._build_token_error(kind)
 
     def _parse_object(self) -> ObjectValue:
@@ -183,7 +183,7 @@ class _JSONReader(_Scanner):
             if kind != "COLON":
                 raise lexer.build_unexpected_token_error(f"expected: COLON got: {kind}")
             colon = lexer.offset
-            items.append(Item((key,), self._value(lexer.next()), colon))
+            items.append(Item((key,), self._parse_value(lexer.next()), colon))
             kind = lexer.next()
             if kind == "COMMA":
                 kind = lexer.next()
@@ -192,14 +192,14 @@ class _JSONReader(_Scanner):
         self._depth_left += 1
         return ObjectValue(tuple(items), offset, self._source, is_json=True)
 
-    def _list(self) -> ListValue:
+    def _parse_list(self) -> ListValue:
         self._descend()
         lexer = self._lexer
         offset = lexer.offset
         items: list[Value] = []
         kind = lexer.next()
         while kind != "RBRACK":
-            items.append(self._value(kind))
+            items.append(self._parse_value(kind))
             kind = lexer.next()
             if kind == "COMMA":
                 kind = lexer.next()

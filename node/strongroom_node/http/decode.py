@@ -84,8 +84,8 @@ def parse_query(query: str) -> dict[str, Any]:
         raise WireError(400, "failed to parse the query") from None
     for name, value in pairs:
         if name in parameters:
-            before = parameters[name]
-            parameters[name] = [*before, value] if isinstance(before, list) else [before, value]
+            previous = parameters[name]
+            parameters[name] = [*previous, value] if isinstance(previous, list) else [previous, value]
         else:
             parameters[name] = value
     return parameters
@@ -130,7 +130,7 @@ def build_request(
     fields = parse_query(query) if query else {}
     if fields:
         _reject_snapshot_access(SNAPSHOT_PARAMETERS, fields)
-    unread = None
+    deferred_body = None
     operation = _WRITES.get(method)
     if operation is not None:
         if method == "PATCH":
@@ -140,7 +140,7 @@ def build_request(
         data = {}
         kind = headers.get("Content-Type", "")
         if is_object(body) or is_form(body, kind) or (body and is_other_media_type(kind)):
-            unread = DeferredBody(body, kind, settings.json_limits)
+            deferred_body = DeferredBody(body, kind, settings.json_limits)
         elif body:  # `null` or invalid JSON, which can be rejected without a token
             data = decode_small_body(body, kind)
     else:
@@ -150,24 +150,24 @@ def build_request(
         )
         if operation in LISTS and not path.endswith("/"):
             path += "/"
-    sender = head.sender
-    if sender is None:
-        sender = head.sender = parse_request_options(headers)
+    options = head.sender
+    if options is None:
+        options = head.sender = parse_request_options(headers)
     return Request(
         operation,
         path,
         data,
         _new_request_id(),
-        sender.token,
+        options.token,
         remote[0],
         remote[1],
         headers,
         fields,
-        sender.namespace,
+        options.namespace,
         body,
-        sender.wrap_ttl,
-        sender.wrap_format,
-        unread=unread,
+        options.wrap_ttl,
+        options.wrap_format,
+        unread=deferred_body,
     )
 
 

@@ -23,7 +23,7 @@ FORWARDING_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
 
 
 class DeferredBody:
-    """Decodes a body once its token has been checked."""
+    """Decodes a body once its token has been checked. `is_known` means that the request is authenticated."""
 
     __slots__ = ("_body", "_content_type", "_limits")
 

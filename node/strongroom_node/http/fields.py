@@ -28,10 +28,10 @@ FORM_BYTES_MAX: Final = 1 << 20
 _FORM: Final = "application/x-www-form-urlencoded"
 _SHORT_BYTES: Final = 256 << 10
 """Covers nearly all bodies. They are too short to exceed `LONG_NUMBERS_MAX`, so only their depth needs a check."""
-_NO_OBJECT_BYTES_MAX: Final = 4096
+_NON_OBJECT_BYTES_MAX: Final = 4096
 """A longer body that is not an object is rejected for that reason, without checking for other errors."""
 _BAD_JSON: Final = "failed to decode JSON input: "
-_NO_OBJECT: Final = f"{_BAD_JSON}expected an object"
+_NOT_AN_OBJECT: Final = f"{_BAD_JSON}expected an object"
 
 
 def _parse_float(text: str) -> float:
@@ -108,8 +108,8 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
         stripped = body.strip()
         if not stripped.startswith(b"{"):
             body = stripped
-            if len(body) > _NO_OBJECT_BYTES_MAX:
-                raise WireError(400, _NO_OBJECT)
+            if len(body) > _NON_OBJECT_BYTES_MAX:
+                raise WireError(400, _NOT_AN_OBJECT)
     try:
         value = decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -117,7 +117,7 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, dict):
-        raise WireError(400, _NO_OBJECT)
+        raise WireError(400, _NOT_AN_OBJECT)
     return value
 
 

@@ -13,7 +13,7 @@ _INVALID_ESCAPES_MAX: Final = 4096
 """Limit on escapes in input with a stray `%`, which is preserved. Browsers never send one, but people do."""
 
 _TO_QUOTED_PRINTABLE: Final = bytes.maketrans(b"+%", b" =")
-_BROKEN_LINE: Final = re.compile(rb"%[\r\n]")
+_SOFT_LINE_BREAK: Final = re.compile(rb"%[\r\n]")
 
 
 def parse_form_pairs(text: bytes) -> list[tuple[str, str]]:
@@ -38,7 +38,7 @@ def _percent_decode(text: bytes, allows_invalid_escapes: bool) -> str:
     if not escapes:
         return text.replace(b"+", b" ").decode()
     decoded = a2b_qp(text.replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
-    if len(decoded) != len(text) - 2 * escapes or _BROKEN_LINE.search(text) is not None:
+    if len(decoded) != len(text) - 2 * escapes or _SOFT_LINE_BREAK.search(text) is not None:
         if not allows_invalid_escapes:
             raise ValueError("an escape is broken")
         decoded = unquote_to_bytes(text.replace(b"+", b" "))

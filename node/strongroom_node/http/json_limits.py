@@ -36,10 +36,10 @@ Python parses one in quadratic time, up to 0.1 ms. An unauthenticated body may n
 _COUNT_CHUNK_BYTES: Final = 2 << 20
 _SPLIT_CHUNK_BYTES: Final = 64 << 10
 _DIGITS: Final = bytes(ord("0") if byte in b"0123456789" else 0 for byte in range(256))
-_LONG: Final = b"0" * 320
+_LONG_NUMBER: Final = b"0" * 320
 _STRIDE: Final = 31
 """A prime. With a stride of 32, the base64 of repetitive text can have a digit at every sampled position."""
-_LONG_SAMPLED: Final = b"0" * (len(_LONG) // _STRIDE)
+_LONG_NUMBER_SAMPLED: Final = b"0" * (len(_LONG_NUMBER) // _STRIDE)
 _NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _STEPS: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
@@ -77,15 +77,15 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
 def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """Check the limits precisely, ignoring characters inside strings."""
     quotes = containers = commas = depth = long_numbers = 0
-    is_escaped = is_inside = False
+    is_escaped = is_in_string = False
     for raw_chunk in _split_into_chunks(body, _SPLIT_CHUNK_BYTES):
         chunk = raw_chunk[is_escaped:]
         is_escaped = bool((len(chunk) - len(chunk.rstrip(b"\\"))) % 2)
         chunk = chunk[: len(chunk) - is_escaped]
         parts = chunk.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')
-        outside_strings = b"".join(parts[is_inside::2])
+        outside_strings = b"".join(parts[is_in_string::2])
         quotes += len(parts) - 1
-        is_inside = bool(quotes % 2)
+        is_in_string = bool(quotes % 2)
         containers += outside_strings.count(b"[") + outside_strings.count(b"{")
         commas += outside_strings.count(b",")
         long_numbers += _count_long_numbers(outside_strings)
@@ -123,9 +123,9 @@ def check_unauthenticated_limits(body: bytes) -> None:
 
 def _count_long_numbers(text: bytes) -> int:
     """Count the runs of 320 digits. Sampling every 31st byte is enough to rule them out."""
-    if _LONG_SAMPLED not in text[::_STRIDE].translate(_DIGITS):
+    if _LONG_NUMBER_SAMPLED not in text[::_STRIDE].translate(_DIGITS):
         return 0
-    return text.translate(_DIGITS).count(_LONG)
+    return text.translate(_DIGITS).count(_LONG_NUMBER)
 
 
 def _split_into_chunks(body: bytes, size: int) -> Iterator[bytes]:

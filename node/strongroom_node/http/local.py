@@ -112,7 +112,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     response = build_json_response(
         await joiner.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
     )
-    return response.with_headers({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else response
+    return response.with_headers({WARNING_HEADER: ALREADY_MEMBER_WARNING}) if was_member else response
 
 
 async def handle_ceremony(
@@ -176,7 +176,7 @@ STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {"sys/health": handle_health, 
 """Endpoints that every node serves itself, synchronously."""
 
 JOIN_PATH: Final = "sys/storage/raft/join"
-REMOTE_JOIN_DENIED: Final = (
+ALREADY_MEMBER_WARNING: Final = (
     "this node is already a member of a cluster, and nothing was changed; to join another cluster, start "
     "it with an empty storage directory"
 )

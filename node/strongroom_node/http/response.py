@@ -77,26 +77,28 @@ class DateLine:
         return self._line
 
 
-def serialize_head(response: EncodedResponse, fixed: StaticHeaders, date: bytes, *, should_close: bool) -> bytes:
+def serialize_head(
+    response: EncodedResponse, static_headers: StaticHeaders, date: bytes, *, should_close: bool
+) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
-    start = _format_head_prefix(response.status, response.content_type, fixed.lines, should_close) + date
+    start = _format_head_prefix(response.status, response.content_type, static_headers.lines, should_close) + date
     if response.headers:
         for name, value in response.headers.items():
-            if name.lower() not in fixed.custom_names:
+            if name.lower() not in static_headers.custom_names:
                 start += format_header_line(name, value).encode()
     return start
 
 
 def serialize_response(
     response: EncodedResponse,
-    fixed: StaticHeaders = DEFAULT_HEADERS,
+    static_headers: StaticHeaders = DEFAULT_HEADERS,
     date: bytes = b"",
     *,
     should_close: bool = False,
     is_head: bool = False,
 ) -> bytes:
     """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
-    start = serialize_head(response, fixed, date, should_close=should_close)
+    start = serialize_head(response, static_headers, date, should_close=should_close)
     body = response.body
     if response.status in _BODILESS:
         return start + b"\r\n"

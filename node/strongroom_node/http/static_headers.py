@@ -30,7 +30,7 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
         super().__init__()
         self._custom = settings.custom_headers
         node_headers = {"X-Vault-Hostname": settings.hostname, "X-Vault-Raft-Node-ID": settings.raft_node_id}
-        self._own = {name: value for name, value in node_headers.items() if value}
+        self._node_headers = {name: value for name, value in node_headers.items() if value}
 
     def __missing__(self, status: int) -> StaticHeaders:
         """Build and cache the header lines for `status`."""
@@ -39,7 +39,7 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
             custom.get("default", {}),
             custom.get(f"{status // 100}xx", {}),
             custom.get(str(status), {}),
-            self._own,
+            self._node_headers,
         )
         headers = self[status] = StaticHeaders(
             format_static_headers(*layers), frozenset(name.lower() for layer in layers for name in layer)

@@ -67,7 +67,7 @@ class UsageService:
         self._flush_requested = asyncio.Event()
         self._written_namespaces: dict[str, None] = {}
         self._has_written = asyncio.Event()
-        process.add_filling_listener(self._flush_requested.set)
+        process.add_half_full_listener(self._flush_requested.set)
 
     # --- on every node
 

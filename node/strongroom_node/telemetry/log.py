@@ -128,7 +128,7 @@ class ServerLog:
         self._default = settings.level
         self._logger_levels: dict[str, str] = {}
         self._names: dict[str, None] = dict.fromkeys(NAMES)
-        self._numbers: dict[str, int] = {}
+        self._thresholds: dict[str, int] = {}
         self._format = FORMATS[settings.format]
         self._subscribers: dict[Callable[[LogMessage], None], int] = {}
         self._subscriber_threshold = _ABOVE_ALL_LEVELS
@@ -146,12 +146,12 @@ class ServerLog:
 
     def get_threshold(self, name: str) -> int:
         """Return a logger's numeric threshold: the lowest level that is written or sent to a listener."""
-        level_number = self._numbers.get(name)
+        level_number = self._thresholds.get(name)
         if level_number is not None:
             return level_number
         if len(self._names) < LOGGERS_MAX:
             self._names[name] = None
-            self._numbers[name] = min(LEVELS[self._default], self._subscriber_threshold)
+            self._thresholds[name] = min(LEVELS[self._default], self._subscriber_threshold)
         return min(self._get_output_threshold(name), self._subscriber_threshold)
 
     @property
@@ -177,7 +177,7 @@ class ServerLog:
 
     def _update_thresholds(self) -> None:
         self._subscriber_threshold = min(self._subscribers.values(), default=_ABOVE_ALL_LEVELS)
-        self._numbers = {
+        self._thresholds = {
             logger_name: min(self._get_output_threshold(logger_name), self._subscriber_threshold)
             for logger_name in self._names
         }
@@ -244,7 +244,7 @@ class ServerLog:
     def install(self) -> None:
         """Route structlog and the standard library's loggers to this log."""
         structlog.configure(
-            processors=[_format_exc_info, self._finish],
+            processors=[_format_exc_info, self._write_event],
             wrapper_class=_Logger,
             context_class=dict,
             logger_factory=lambda *names: _NamedLog(self, get_display_name(names[0] if names else "")),
@@ -270,7 +270,7 @@ class ServerLog:
 
         loop.set_exception_handler(handle)
 
-    def _finish(self, logger: Any, method: str, fields: structlog.typing.EventDict) -> str:
+    def _write_event(self, logger: Any, method: str, fields: structlog.typing.EventDict) -> str:
         named_log: _NamedLog = logger
         if (namespace_id := self._get_tenant_id()) and not named_log.name.startswith(_NODE_LOGGERS):
             fields.setdefault("namespace", namespace_id)  # a mount's path alone could be any tenant's, or root's

@@ -23,10 +23,10 @@ class LogStream:
     """A stream of new log lines. `changed` is called when it subscribes to the log or unsubscribes."""
 
     def __init__(
-        self, log: ServerLog, level: str, render: Callable[[LogMessage], str], changed: Callable[[], None]
+        self, log: ServerLog, level: str, render: Callable[[LogMessage], str], on_change: Callable[[], None]
     ) -> None:
         """Set up the stream. Buffering starts only when the first chunk is requested."""
-        self._log, self._level, self._render, self._changed = log, level, render, changed
+        self._log, self._level, self._render, self._on_change = log, level, render, on_change
         self._lines: deque[str] = deque()
         self._dropped = 0
         self._line_available = asyncio.Event()
@@ -36,7 +36,7 @@ class LogStream:
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield chunks, each with all lines logged since the previous one."""
         self._unsubscribe = self._log.subscribe(self._buffer_entry, self._level)
-        self._changed()
+        self._on_change()
         yield b""  # start the response immediately
         while True:
             with suppress(TimeoutError):
@@ -51,7 +51,7 @@ class LogStream:
         if self._unsubscribe is not None:
             self._unsubscribe()
             self._unsubscribe = None
-            self._changed()
+            self._on_change()
 
     def _buffer_entry(self, entry: LogMessage) -> None:
         """Buffer a line, or count it as dropped if the buffer is full. May be called from any thread."""
@@ -60,10 +60,10 @@ class LogStream:
             self._dropped += 1
             return
         if self._dropped:
-            missing = LogMessage(
+            drop_notice = LogMessage(
                 entry.timestamp, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped}
             )
-            self._lines.append(self._render(missing))
+            self._lines.append(self._render(drop_notice))
             self._dropped = 0
         self._lines.append(self._render(entry))
         with suppress(RuntimeError):  # the loop is closed, so there is no reader

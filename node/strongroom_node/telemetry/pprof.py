@@ -47,17 +47,15 @@ def format_text(profile: Profile) -> str:
 
 def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
     """Encode a gzip-compressed `Profile` message. `at_nanoseconds` is Unix time."""
-    texts: dict[str, int] = {"": 0}
+    string_table: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
     frame_ids: dict[StackFrame, int] = {}
 
-    def intern_string(profile_kind: str) -> int:
-        return texts.setdefault(profile_kind, len(texts))
+    def intern_string(text: str) -> int:
+        return string_table.setdefault(text, len(string_table))
 
-    def encode_value_type(profile_kind: tuple[str, str]) -> bytes:
-        return _encode_int_field(1, intern_string(profile_kind[0])) + _encode_int_field(
-            2, intern_string(profile_kind[1])
-        )
+    def encode_value_type(value_type: tuple[str, str]) -> bytes:
+        return _encode_int_field(1, intern_string(value_type[0])) + _encode_int_field(2, intern_string(value_type[1]))
 
     parts = [_encode_bytes_field(1, encode_value_type(value_type)) for value_type in profile.kinds]
     for stack, values in profile.stacks.items():
@@ -79,7 +77,7 @@ def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
         if profile.period
         else b""
     )
-    parts += [_encode_bytes_field(6, value_type.encode(errors="replace")) for value_type in texts]
+    parts += [_encode_bytes_field(6, text.encode(errors="replace")) for text in string_table]
     parts += [_encode_int_field(9, at_nanoseconds), _encode_int_field(10, profile.duration_nanoseconds), period]
     return gzip.compress(b"".join(parts), 6, mtime=0)
 

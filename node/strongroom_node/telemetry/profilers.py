@@ -54,21 +54,21 @@ def profile_heap() -> Profile:
 def profile_cpu(seconds: float, stop_event: threading.Event) -> Profile:
     """Sample the CPU time of this process's threads by stack. Blocks for `seconds` or until `stop_event` is set."""
     sample_counts: Counter[Stack] = Counter()
-    used: Counter[Stack] = Counter()
-    before: dict[int, int] = {}
+    cpu_nanoseconds: Counter[Stack] = Counter()
+    previous_cpu_times: dict[int, int] = {}
     started_at, own_thread = time.monotonic_ns(), threading.get_ident()
     while time.monotonic_ns() < started_at + seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
         for thread, frame in _get_thread_frames().items():
             cpu_time = _read_cpu_time(thread)
-            cpu_delta = cpu_time - before.get(thread, cpu_time)
-            before[thread] = cpu_time
+            cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)
+            previous_cpu_times[thread] = cpu_time
             if cpu_delta > 0 and thread != own_thread:
                 stack = _capture_stack(frame)
                 sample_counts[stack] += 1
-                used[stack] += cpu_delta
+                cpu_nanoseconds[stack] += cpu_delta
     return Profile(
         (("samples", "count"), ("cpu", "nanoseconds")),
-        {stack: (count, used[stack]) for stack, count in sample_counts.items()},
+        {stack: (count, cpu_nanoseconds[stack]) for stack, count in sample_counts.items()},
         period=int(SAMPLE_INTERVAL_SECONDS * 1e9),
         duration_nanoseconds=time.monotonic_ns() - started_at,
     )

@@ -101,13 +101,13 @@ class _BaseSummary:
     `count` and `total` never decrease; the latest `RING_SIZE` observations are retained.
     """
 
-    __slots__ = ("_before", "_interval_start", "_interval_start_total", "_last")
+    __slots__ = ("_interval_start", "_interval_start_total", "_last", "_previous_interval_start")
 
     count: int
     total: float
 
     def __init__(self) -> None:
-        self._interval_start = self._before = 0
+        self._interval_start = self._previous_interval_start = 0
         self._interval_start_total = 0.0
         self._last: IntervalStats | None = None
 
@@ -117,7 +117,11 @@ class _BaseSummary:
     def tick(self) -> None:
         """Close the current interval."""
         self._last = self._compute_interval()
-        self._before, self._interval_start, self._interval_start_total = self._interval_start, self.count, self.total
+        self._previous_interval_start, self._interval_start, self._interval_start_total = (
+            self._interval_start,
+            self.count,
+            self.total,
+        )
 
     @property
     def interval(self) -> IntervalStats:
@@ -126,7 +130,7 @@ class _BaseSummary:
 
     def quantiles(self) -> list[float]:
         """Return the `QUANTILES` of the latest observations of the last two intervals, or NaN if there are none."""
-        values = sorted(self._get_latest_values(self.count - self._before))
+        values = sorted(self._get_latest_values(self.count - self._previous_interval_start))
         if not values:
             return [math.nan] * len(QUANTILES)
         return [values[min(len(values) - 1, math.ceil(quantile * len(values)) - 1)] for quantile in QUANTILES]

@@ -62,7 +62,7 @@ class ProcessCounters:
     ) -> None:
         """Start empty."""
         self.is_enabled = is_enabled
-        self._filling_listeners: list[Callable[[], None]] = []
+        self._half_full_listeners: list[Callable[[], None]] = []
         self.flush_cluster = flush_cluster
         """Stores the counters of all nodes; None in a worker."""
         self.by_token: dict[int, tuple[_Counts, str, TokenEntry]] = {}
@@ -72,9 +72,9 @@ class ProcessCounters:
         self._size = 0
         self._first = 0
 
-    def add_filling_listener(self, listener: Callable[[], None]) -> None:
+    def add_half_full_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the table reaches half of its limit."""
-        self._filling_listeners.append(listener)
+        self._half_full_listeners.append(listener)
 
     def get_counts(self, namespace_id: str, caller: Caller) -> _Counts:
         """Return a caller's counts. In a full table, new callers share those of the anonymous caller."""
@@ -95,7 +95,7 @@ class ProcessCounters:
         if self._size == 1:
             self._first = int(self._now())
         elif self._size == COUNTERS_MAX // 2:
-            for listener in self._filling_listeners:
+            for listener in self._half_full_listeners:
                 listener()
 
     def drain(self) -> Iterator[tuple[str, Counter]]:

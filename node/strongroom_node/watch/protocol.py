@@ -24,11 +24,15 @@ RESTORED: Final = "a snapshot was restored; log in again if the token is rejecte
 POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
 LOCKED: Final = "the namespace is locked; retry later"
 DEPOSED: Final = "this node is no longer active; retry"
-_CUT_OFF: Final = "this node cannot reach a quorum; retry on another node"
+_NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
 
 
 class NodeState(NamedTuple):
-    """The parts of a node's cluster state that can end a watch early."""
+    """The parts of a node's cluster state that can end a watch early.
+
+    `era` counts the snapshot restores that replaced the node's state. `is_cut_off` means that the node cannot serve
+    current reads, usually because it has no quorum.
+    """
 
     era: int
     is_cut_off: bool
@@ -61,8 +65,8 @@ def build_empty_result(end_reason: str = "") -> Result:
     return {"changed": {}, "refused": {}, **({"ended": end_reason} if end_reason else {})}
 
 
-def find_end_reason(before: NodeState, now: NodeState) -> str:
+def find_end_reason(initial: NodeState, current: NodeState) -> str:
     """Return why watches at this node must end, or "" if they may continue."""
-    if now.era != before.era:
+    if current.era != initial.era:
         return RESTORED
-    return _CUT_OFF if now.is_cut_off else ""
+    return _NO_QUORUM if current.is_cut_off else ""

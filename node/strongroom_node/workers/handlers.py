@@ -84,7 +84,7 @@ class WorkerHandlers:
     def accept_returned_connection(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
         number, peer = decode_connection(message)
-        self._listeners[number].adopt_connection(client, peer, is_inside=True)
+        self._listeners[number].adopt_connection(client, peer, is_internal=True)
 
     def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""

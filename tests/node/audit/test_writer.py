@@ -24,7 +24,7 @@ async def test_failed_write_is_not_acknowledged(is_on_thread):
         raise OSError("input/output error")
 
     writer = SpoolWriter(SimpleNamespace(is_full=False, encode_records=list, write=fail, close=list), list)
-    writer._pace = SimpleNamespace(is_slow=is_on_thread)
+    writer._sync_speed = SimpleNamespace(is_slow=is_on_thread)
     with pytest.raises(RecordLost):
         await writer.record(RECORDS)
     await writer.close()

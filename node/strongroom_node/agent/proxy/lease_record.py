@@ -35,7 +35,7 @@ class LeaseRecord:
     """The token that created this token. It may get the response again only while it is valid, even for an orphan."""
 
     def withdraw(self) -> None:
-        """Take a key that no request has. The token is then still renewed for its holder, but no longer served."""
+        """Change the cache key to one that no request matches: the token is still renewed, but no longer served."""
         self.key, self.creator = f"withdrawn/{self.key}/{self.token}", ""
 
     def matches(self, eviction: Eviction) -> bool:

@@ -78,27 +78,27 @@ class StaticSecretCache:
 
     def look_up(self, request: ProxyRequest) -> Response | None:
         """Return the response that this token got before, if the server is watching the secret for it right now."""
-        name = _EntryKey(request.token, request.namespace, request.api_path)
-        entry = self._entries.get(name)
+        entry_key = _EntryKey(request.token, request.namespace, request.api_path)
+        entry = self._entries.get(entry_key)
         if entry is None or entry.response is None or entry.key != request.compute_key(_CLIENT_HEADERS):
             return None
         age_seconds = self._clock.monotonic() - entry.fetched_at
         if not entry.subscription.is_open or age_seconds >= self._age_seconds_max:
             return None
-        self._entries[name] = self._entries.pop(name)
+        self._entries[entry_key] = self._entries.pop(entry_key)
         return mark_hit(entry.response, age_seconds)
 
     async def fetch(self, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
         """Forward a request, and cache the response if it is a KV secret whose index was known before the read."""
         if not self._is_candidate(request):
             return await forward()
-        name = _EntryKey(request.token, request.namespace, request.api_path)
-        if (entry := self._entries.get(name)) is None:
+        entry_key = _EntryKey(request.token, request.namespace, request.api_path)
+        if (entry := self._entries.get(entry_key)) is None:
             # Only a response shows that the path is a KV secret, so the first read is repeated once it is watched.
             response = await forward()
             if not _is_static_secret(response):
                 return response
-            entry = self._entries.get(name) or self._watch(name)
+            entry = self._entries.get(entry_key) or self._watch(entry_key)
             with suppress(TimeoutError):
                 async with asyncio.timeout(INDEX_WAIT_SECONDS):
                     await entry.invalidations.wait()
@@ -117,24 +117,24 @@ class StaticSecretCache:
         """Drop what a write may have changed, so that a client reads its own writes before the watch reports them."""
         affects_all = _ACCESS_CHANGE.search(request.path) is not None
         written = _build_mount_prefix(request.namespace, request.api_path)
-        for name, entry in self._entries.items():
-            cached = _build_mount_prefix(name.namespace, name.path)
+        for entry_key, entry in self._entries.items():
+            cached = _build_mount_prefix(entry_key.namespace, entry_key.path)
             if affects_all or cached.startswith(written) or written.startswith(cached):
                 entry.invalidate()
 
     def evict(self, eviction: Eviction) -> None:
         """Evict the selected entries, and close their watches."""
-        for name in list(self._entries):
-            token, namespace, path = name
+        for entry_key in list(self._entries):
+            token, namespace, path = entry_key
             is_path_selected = eviction.namespace == namespace and f"/v1/{path}".startswith(eviction.value)
             if {"all": True, "request_path": is_path_selected, "token": token == eviction.value}.get(eviction.kind):
-                self._remove(name)
+                self._remove(entry_key)
 
     def evict_unused(self) -> None:
         """Close the watches of secrets that have not been read again since their response became too old."""
         oldest = self._clock.monotonic() - 2 * self._age_seconds_max
-        for name in [name for name, entry in self._entries.items() if entry.fetched_at < oldest]:
-            self._remove(name)
+        for entry_key in [entry_key for entry_key, entry in self._entries.items() if entry.fetched_at < oldest]:
+            self._remove(entry_key)
 
     def _is_candidate(self, request: ProxyRequest) -> bool:
         """Exclude listings and versions (a query or a trailing slash), and whatever the watch would not cover."""
@@ -147,9 +147,9 @@ class StaticSecretCache:
             and not request.token.startswith(_BATCH_TOKEN_PREFIXES)
         )
 
-    def _watch(self, name: _EntryKey) -> _Entry:
-        token, namespace, path = name
-        entry = self._entries[name] = _Entry(fetched_at=self._clock.monotonic())
+    def _watch(self, entry_key: _EntryKey) -> _Entry:
+        token, namespace, path = entry_key
+        entry = self._entries[entry_key] = _Entry(fetched_at=self._clock.monotonic())
         watcher = entry.cleanup.enter_context(self._watchers.acquire(token, namespace))
         entry.subscription = entry.cleanup.enter_context(watcher.watch_path(path, on_change=entry.handle_change))
         self._enforce_limits()
@@ -158,12 +158,12 @@ class StaticSecretCache:
     def _enforce_limits(self) -> None:
         size = sum(len(entry.response.body) for entry in self._entries.values() if entry.response is not None)
         while len(self._entries) > ENTRIES_MAX or size > BYTES_MAX:
-            name, entry = next(iter(self._entries.items()))
+            entry_key, entry = next(iter(self._entries.items()))
             size -= 0 if entry.response is None else len(entry.response.body)
-            self._remove(name)
+            self._remove(entry_key)
 
-    def _remove(self, name: _EntryKey) -> None:
-        entry = self._entries.pop(name)
+    def _remove(self, entry_key: _EntryKey) -> None:
+        entry = self._entries.pop(entry_key)
         entry.handle_change()
         entry.cleanup.close()
 

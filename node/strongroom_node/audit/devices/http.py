@@ -17,8 +17,8 @@ RESPONSE_TIMEOUT_SECONDS: Final = 5.0
 BODY_BYTES_MAX: Final = 256 << 10
 """The largest body that collectors accept by default. A single record may exceed it."""
 
-_TYPE: Final = "application/x-ndjson"
-_EMPTY: Final = frozenset({400, 411, 422})
+_CONTENT_TYPE: Final = "application/x-ndjson"
+_EMPTY_BODY_STATUSES: Final = frozenset({400, 411, 422})
 
 
 def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) -> Sink:
@@ -55,7 +55,7 @@ class HTTPSink:
 
     def __init__(self, uri: str, headers: dict[str, str], ca_cert: str, prefix: bytes) -> None:
         self._uri, self._prefix = uri, prefix
-        self._headers = {"Content-Type": _TYPE, **headers}
+        self._headers = {"Content-Type": _CONTENT_TYPE, **headers}
         self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
         self._accepted_count = 0
@@ -64,7 +64,7 @@ class HTTPSink:
     def open(self) -> None:
         """See Sink. Probes with an empty body; a response that rejects the body as empty counts as success."""
         status = self._post_body(b"")
-        if status // 100 != 2 and status not in _EMPTY:
+        if status // 100 != 2 and status not in _EMPTY_BODY_STATUSES:
             raise SinkFailed(f"the collector responded with status {status}")
 
     def write(self, lines: list[bytes]) -> None:

@@ -46,8 +46,8 @@ def parse_address(text: str, *, is_path: bool) -> Address:
         raise BadRequest("address is required")
     if is_path:
         return text
-    host, _, written = text.rpartition(":")
-    port = parse_port(written)
+    host, _, port_text = text.rpartition(":")
+    port = parse_port(port_text)
     if not host or not port:
         raise BadRequest("address must be host:port")
     return host.strip("[]"), port
@@ -85,7 +85,7 @@ class _SocketSink(ABC):
         self.sent_count = 0
 
     @abstractmethod
-    def send(self, connected: socket.socket, lines: list[bytes]) -> None:
+    def send(self, connection: socket.socket, lines: list[bytes]) -> None:
         """Send the unsent lines, and count them. Raises TimeoutError to resume later, OSError to reconnect."""
 
     def close(self) -> None:
@@ -123,14 +123,14 @@ class StreamSink(_SocketSink):
         super().__init__(address, timeout, frame_line)
         self._unsent = b""
 
-    def send(self, connected: socket.socket, lines: list[bytes]) -> None:
+    def send(self, connection: socket.socket, lines: list[bytes]) -> None:
         """Send the lines and wait for the send buffer to drain, because its content is lost with the connection."""
         self._unsent += b"".join([self.frame_line(line) + b"\n" for line in lines[self.sent_count :]])
         self.sent_count = len(lines)
         while self._unsent:
-            self._unsent = self._unsent[connected.send(self._unsent) :]
+            self._unsent = self._unsent[connection.send(self._unsent) :]
         deadline = time.monotonic() + self.timeout
-        while struct.unpack("i", fcntl.ioctl(connected, termios.TIOCOUTQ, bytes(4)))[0]:
+        while struct.unpack("i", fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4)))[0]:
             if time.monotonic() > deadline:
                 raise TimeoutError
             time.sleep(_POLL_SECONDS)
@@ -146,10 +146,10 @@ class DatagramSink(_SocketSink):
 
     kind = socket.SOCK_DGRAM
 
-    def send(self, connected: socket.socket, lines: list[bytes]) -> None:
+    def send(self, connection: socket.socket, lines: list[bytes]) -> None:
         """Send one datagram per line."""
         for line in lines[self.sent_count :]:
-            connected.send(self.frame_line(line)[:DATAGRAM_BYTES_MAX])
+            connection.send(self.frame_line(line)[:DATAGRAM_BYTES_MAX])
             self.sent_count += 1
 
 
@@ -161,17 +161,17 @@ def _open_socket(address: Address, kind: socket.SocketKind, timeout: float) -> s
         addresses = socket.getaddrinfo(*address, type=kind)
     except UnicodeError as error:
         raise OSError("this can be no name of a host") from error
-    for family, _, _, _, where in addresses[:-1]:
+    for family, _, _, _, socket_address in addresses[:-1]:
         with suppress(OSError):
-            return _connect_to_address(family, where, kind, timeout)
+            return _connect_to_address(family, socket_address, kind, timeout)
     return _connect_to_address(addresses[-1][0], addresses[-1][4], kind, timeout)
 
 
-def _connect_to_address(family: int, where: Any, kind: socket.SocketKind, timeout: float) -> socket.socket:
+def _connect_to_address(family: int, socket_address: Any, kind: socket.SocketKind, timeout: float) -> socket.socket:
     connection = socket.socket(family, kind)
     connection.settimeout(timeout)
     try:
-        connection.connect(where)
+        connection.connect(socket_address)
     except OSError:
         connection.close()
         raise

@@ -54,8 +54,8 @@ class _Lines:
         """Return the `FILE:LINE: ` prefix for a 1-based line number across all files, or an empty string for 0."""
         if not line:
             return ""
-        before, path = next(file_start for file_start in reversed(self._file_starts) if file_start[0] < line)
-        return f"{path}:{line - before}: "
+        line_offset, path = next(file_start for file_start in reversed(self._file_starts) if file_start[0] < line)
+        return f"{path}:{line - line_offset}: "
 
 
 def _verify_log(context: Context) -> int:
@@ -77,11 +77,11 @@ def _verify_log(context: Context) -> int:
             "chain": chain,
             "node": links[chain]["node"],
             "device": links[chain]["device"],
-            "first": run.first,
-            "last": run.last.number,
-            "known_to": run.last_anchored,
+            "first": chain_range.first,
+            "last": chain_range.last.number,
+            "known_to": chain_range.last_anchored,
         }
-        for chain, run in report.runs.items()
+        for chain, chain_range in report.runs.items()
     ]
     if context.format != "table":
         print_value(context, {"chains": rows, "faults": faults, "records": report.records})

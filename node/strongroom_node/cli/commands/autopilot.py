@@ -38,7 +38,7 @@ SERVER: Final = {
     "disk_status": "Disk Status",
     "lag_entries": "Lag Entries",
 }
-CAMEL: Final = {"id": "ID"}
+CAMEL_CASE_EXCEPTIONS: Final = {"id": "ID"}
 
 
 def _read_data(context: Context, path: str) -> Body:
@@ -113,7 +113,7 @@ def _camelize_keys(value: Any) -> Any:
         if key == "servers" and isinstance(item, dict):
             renamed["Servers"] = {name: _camelize_keys(server) for name, server in item.items()}
         else:
-            renamed[CAMEL.get(key, key.title().replace("_", ""))] = item
+            renamed[CAMEL_CASE_EXCEPTIONS.get(key, key.title().replace("_", ""))] = item
     return renamed
 
 

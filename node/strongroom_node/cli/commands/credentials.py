@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from strongroom_node.cli.streams import NotTerminal
 
-SendLoginRequest = Callable[[str], str]
+HiddenPrompt = Callable[[str], str]
 
 
 class LoginFailed(Exception):
@@ -21,7 +21,7 @@ class LoginCredentials(NamedTuple):
     path: str
     values: dict[str, str]
     environment: Mapping[str, str]
-    prompt: SendLoginRequest | None
+    prompt: HiddenPrompt | None
     print_note: Callable[[str], None]
 
     def __repr__(self) -> str:

@@ -32,7 +32,7 @@ POLLED_PATHS: Final = {
 """The targets that are polled repeatedly, each into its own JSON file."""
 
 TARGETS: Final = (*POLLED_PATHS, "log", "pprof")
-_ANY_STATE: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
+_HEALTH_STATUS_OVERRIDES: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
 _PROGRESS_SECONDS: Final = 0.5
 _PROFILE_SECONDS_MAX: Final = 30.0
 
@@ -45,8 +45,8 @@ def _run_debug(context: Context) -> int:
         raise UsageFailed(f"Invalid targets: {', '.join(unknown)}. Valid targets are: {', '.join(TARGETS)}")
     timestamp = datetime.now(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
     directory = Path(flags.get_string("output") or f"vault-debug-{timestamp}")
-    is_packed = flags.get_bool("compress")
-    packed = directory if directory.name.endswith(".tar.gz") else directory.with_name(directory.name + ".tar.gz")
+    is_compressed = flags.get_bool("compress")
+    archive_path = directory if directory.name.endswith(".tar.gz") else directory.with_name(directory.name + ".tar.gz")
     directory = directory.with_name(directory.name.removesuffix(".tar.gz"))
     try:
         directory.mkdir(mode=0o700, parents=True)
@@ -77,10 +77,10 @@ def _run_debug(context: Context) -> int:
             target_errors[name] = _join_errors(samples[-1]["errors"])
     if profiling is not None:
         profiling.join()
-    if is_packed:
-        _pack_bundle(directory, packed)
+    if is_compressed:
+        _pack_bundle(directory, archive_path)
     _warn_missing_targets(context, {name: target_errors[name] for name in targets if name in target_errors})
-    context.streams.print_line(f"Success! Bundle written to: {packed if is_packed else directory}")
+    context.streams.print_line(f"Success! Bundle written to: {archive_path if is_compressed else directory}")
     return OK
 
 
@@ -89,7 +89,7 @@ def _warn_missing_targets(context: Context, target_errors: dict[str, str]) -> No
     if target_errors:
         context.streams.print_stderr("WARNING! The bundle is incomplete because these requests failed:\n")
     for reason in dict.fromkeys(target_errors.values()):
-        names = ", ".join(name for name, values in target_errors.items() if values == reason)
+        names = ", ".join(name for name, error in target_errors.items() if error == reason)
         context.streams.print_stderr(wrap_text(f"* {names}: {reason}", 2))
 
 
@@ -109,24 +109,24 @@ def _poll_targets(
 
     Raises CommandFailed if the server is unreachable from the start.
     """
-    end = time.monotonic() + duration_seconds
+    deadline = time.monotonic() + duration_seconds
     due_times = dict.fromkeys(records, 0.0)
     while True:
         now = time.monotonic()
         for name, responses in records.items():
-            if now >= min(due_times[name], end):
+            if now >= min(due_times[name], deadline):
                 responses.append(_query_target(client, POLLED_PATHS[name], is_first=not any(records.values())))
                 due_times[name] = now + max(intervals[name], 1.0)
-        if now >= end:
+        if now >= deadline:
             return
-        progress.show_bar("Collecting", 1 - (end - now) / duration_seconds)
-        time.sleep(max(min([end, now + _PROGRESS_SECONDS, *due_times.values()]) - time.monotonic(), 0))
+        progress.show_bar("Collecting", 1 - (deadline - now) / duration_seconds)
+        time.sleep(max(min([deadline, now + _PROGRESS_SECONDS, *due_times.values()]) - time.monotonic(), 0))
 
 
 def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str, Any]:
     now = datetime.now(UTC).isoformat()
     try:
-        query = _ANY_STATE if path == "sys/health" else None
+        query = _HEALTH_STATUS_OVERRIDES if path == "sys/health" else None
         return {"timestamp": now, "answer": client.call("GET", path, query=query).json()}
     except APIError as error:
         return {"timestamp": now, "status": error.status, "errors": list(error.errors)}
@@ -143,8 +143,8 @@ def _start_thread(function: Callable[..., None], *arguments: object) -> Thread:
     return thread
 
 
-def _follow_log(client: SyncClient, file: Path, style: str, target_errors: dict[str, str]) -> None:
-    query = {"log_level": "debug", "log_format": style}
+def _follow_log(client: SyncClient, file: Path, log_format: str, target_errors: dict[str, str]) -> None:
+    query = {"log_level": "debug", "log_format": log_format}
     with file.open("wb", buffering=0) as log:
         try:
             with client.open("GET", "sys/monitor", query=query, timeout_seconds=READ_TIMEOUT_SECONDS) as lines:
@@ -168,8 +168,8 @@ def _save_profiles(client: SyncClient, directory: Path, duration_seconds: float,
         (directory / f"{name}.prof").write_bytes(content)
 
 
-def _pack_bundle(directory: Path, packed: Path) -> None:
-    descriptor = os.open(packed, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+def _pack_bundle(directory: Path, archive_path: Path) -> None:
+    descriptor = os.open(archive_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "wb") as bundle, tarfile.open(fileobj=bundle, mode="w:gz") as archive:
         archive.add(directory, arcname=directory.name)
     for file in directory.iterdir():

@@ -22,7 +22,7 @@ from strongroom_node.cli.progress import ProgressLine
 
 PATH: Final = "sys/drill"
 FAILED: Final = 1
-UNREACHABLE_SECONDS_MAX: Final = 30
+SILENCE_SECONDS_MAX: Final = 30
 POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0
 """Short, because a load balancer may pass a poll to the silent node."""
@@ -91,8 +91,8 @@ def _build_request(context: Context) -> Body:
         if context.flags.is_provided("seconds"):
             raise UsageFailed('-seconds applies only to "silence"')
         return {"kind": kind}
-    if not 1 <= seconds <= UNREACHABLE_SECONDS_MAX:
-        raise UsageFailed(f"-seconds must be between 1 and {UNREACHABLE_SECONDS_MAX}")
+    if not 1 <= seconds <= SILENCE_SECONDS_MAX:
+        raise UsageFailed(f"-seconds must be between 1 and {SILENCE_SECONDS_MAX}")
     return {"kind": kind, "seconds": seconds}
 
 
@@ -236,7 +236,7 @@ DRILL: Final = Command(
     flags=(
         FORMAT,
         Flag("max-gap", "Fail if no read, or no write, succeeds for longer than this.", kind="duration", default="5s"),
-        Flag("seconds", f"Length of a silence, from 1 to {UNREACHABLE_SECONDS_MAX}.", kind="int", default="5"),
+        Flag("seconds", f"Length of a silence, from 1 to {SILENCE_SECONDS_MAX}.", kind="int", default="5"),
         Flag(
             "via",
             "Send the load through this address. May be repeated. The default is the server's address, or the "

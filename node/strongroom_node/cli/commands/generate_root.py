@@ -105,13 +105,15 @@ def decode_token(encoded: str, otp: str) -> str:
     """Decode a root token: unpadded base64, XORed with the one-time password. Raises ValueError."""
     padded = encoded + "=" * (-len(encoded) % 4)
     try:
-        hidden = b64decode(padded, validate=True)
+        masked_token = b64decode(padded, validate=True)
     except ValueError as error:
         raise ValueError("error decoding base64'd token: illegal base64 data") from error
     key = otp.encode()
-    if len(hidden) != len(key):
-        raise ValueError(f"error xoring token: length of byte slices is not equivalent: {len(hidden)} != {len(key)}")
-    return bytes(a ^ b for a, b in zip(hidden, key, strict=True)).decode("utf-8", "replace")
+    if len(masked_token) != len(key):
+        raise ValueError(
+            f"error xoring token: length of byte slices is not equivalent: {len(masked_token)} != {len(key)}"
+        )
+    return bytes(a ^ b for a, b in zip(masked_token, key, strict=True)).decode("utf-8", "replace")
 
 
 def _start_attempt(context: Context) -> int:

@@ -43,40 +43,40 @@ def _run_init(context: Context) -> int:
     if context.flags.get_bool("status"):
         return _print_init_status(context)
     seal = context.call("", "GET", "sys/seal-status", ignore_dry_run=True).data()
-    is_auto = bool(seal.get("recovery_seal"))
-    body = build_init_body(context, is_auto=is_auto)
+    is_auto_unseal = bool(seal.get("recovery_seal"))
+    body = build_init_body(context, is_auto_unseal=is_auto_unseal)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()
-    shares = _build_result(response, body, is_auto=is_auto)
-    code = print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, shares))
+    result = _build_result(response, body, is_auto_unseal=is_auto_unseal)
+    code = print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, result))
     print_warnings(context, _coerce_strings(response.get("warnings")))
-    if not shares["root_token"]:
+    if not result["root_token"]:
         raise CommandFailed(wrap_text(NO_ROOT_TOKEN.format(program=context.program), 0))
     return code
 
 
-def _print_keys(context: Context, shares: Body) -> int:
+def _print_keys(context: Context, result: Body) -> int:
     if context.format != "table":
-        return print_value(context, shares)
-    for index, key in enumerate(shares["unseal_keys_b64"], 1):
+        return print_value(context, result)
+    for index, key in enumerate(result["unseal_keys_b64"], 1):
         context.streams.print_line(f"Unseal Key {index}: {key}")
-    for index, key in enumerate(shares["recovery_keys_b64"], 1):
+    for index, key in enumerate(result["recovery_keys_b64"], 1):
         context.streams.print_line(f"Recovery Key {index}: {key}")
-    if not shares["root_token"]:
+    if not result["root_token"]:
         return OK
-    context.streams.print_line(f"\nInitial Root Token: {shares['root_token']}")
-    counts = {"shares": shares["unseal_shares"], "threshold": shares["unseal_threshold"]}
-    if shares["unseal_keys_b64"] and counts["shares"]:
+    context.streams.print_line(f"\nInitial Root Token: {result['root_token']}")
+    counts = {"shares": result["unseal_shares"], "threshold": result["unseal_threshold"]}
+    if result["unseal_keys_b64"] and counts["shares"]:
         for text in (INITIALIZED, NOT_STORED, REKEY):
             context.streams.print_line("\n" + wrap_text(text.format(**counts, program=context.program), 0))
     else:
         context.streams.print_line("\nSuccess! Vault is initialized")
-    if shares["recovery_keys_b64"]:
-        counts = {"shares": shares["recovery_keys_shares"], "threshold": shares["recovery_keys_threshold"]}
+    if result["recovery_keys_b64"]:
+        counts = {"shares": result["recovery_keys_shares"], "threshold": result["recovery_keys_threshold"]}
         context.streams.print_line("\n" + wrap_text(RECOVERY.format(**counts), 0))
     return OK
 
 
-def build_init_body(context: Context, *, is_auto: bool) -> Body:
+def build_init_body(context: Context, *, is_auto_unseal: bool) -> Body:
     """Build the body of `sys/init`, with 5 shares and a threshold of 3 by default.
 
     With auto-unseal, -key-shares and -key-threshold are the defaults of the recovery flags. They are sent too, so that
@@ -86,9 +86,9 @@ def build_init_body(context: Context, *, is_auto: bool) -> Body:
     counts: dict[str, int] = {}
     for name, default in (("shares", SHARES_DEFAULT), ("threshold", THRESHOLD_DEFAULT)):
         key_flag, recovery_flag = f"key-{name}", f"recovery-{name}"
-        key_count = flags.get_int(key_flag) if flags.is_provided(key_flag) else 0 if is_auto else default
+        key_count = flags.get_int(key_flag) if flags.is_provided(key_flag) else 0 if is_auto_unseal else default
         recovery_count = flags.get_int(recovery_flag) if flags.is_provided(recovery_flag) else key_count or default
-        counts |= {f"secret_{name}": key_count, f"recovery_{name}": recovery_count if is_auto else 0}
+        counts |= {f"secret_{name}": key_count, f"recovery_{name}": recovery_count if is_auto_unseal else 0}
     root_key = flags.get_string("root-token-pgp-key")
     body: Body = {
         "secret_shares": counts["secret_shares"],
@@ -104,14 +104,14 @@ def build_init_body(context: Context, *, is_auto: bool) -> Body:
     return body
 
 
-def _build_result(response: Body, body: Body, *, is_auto: bool) -> Body:
+def _build_result(response: Body, body: Body, *, is_auto_unseal: bool) -> Body:
     keys = _coerce_strings(response.get("keys_base64"))
     recovery = _coerce_strings(response.get("recovery_keys_base64"))
     return {
         "unseal_keys_b64": keys,
         "unseal_keys_hex": _coerce_strings(response.get("keys")),
-        "unseal_shares": 1 if is_auto else body["secret_shares"],
-        "unseal_threshold": 1 if is_auto else body["secret_threshold"],
+        "unseal_shares": 1 if is_auto_unseal else body["secret_shares"],
+        "unseal_threshold": 1 if is_auto_unseal else body["secret_threshold"],
         "recovery_keys_b64": recovery,
         "recovery_keys_hex": _coerce_strings(response.get("recovery_keys"))
         or [_convert_to_hex(key) for key in recovery],

@@ -17,8 +17,8 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine, track_upload
 from strongroom_node.cli.times import parse_time_flag
 
-_FAILED: Final = "Error undoing changes"
-_MOVES: Final = "Undo does not reverse a move. To do that, move the secrets back."
+_ERROR_PREFIX: Final = "Error undoing changes"
+_MOVE_HINT: Final = "Undo does not reverse a move. To do that, move the secrets back."
 _ACTIONS: Final = {
     "roll_back": "write version {version}{source} again, as version {new_version}",
     "undelete": "undelete version {version}",
@@ -72,7 +72,7 @@ def _send_request(
     """Send one request, with the snapshot if there is one. Return the response's data and warnings."""
     path = context.flags.get_string("from")
     if not path:
-        response = context.call(_FAILED, "PUT", "sys/undo", fields)
+        response = context.call(_ERROR_PREFIX, "PUT", "sys/undo", fields)
         return response.data(), response.json().get("warnings") or []
     query = {name: "true" if value is True else value for name, value in fields.items() if value}
     client = context.create_client()
@@ -90,11 +90,11 @@ def _send_request(
     except DryRun:
         raise
     except ClientError as error:
-        raise CommandFailed(f"{_FAILED}: {error}") from error
+        raise CommandFailed(f"{_ERROR_PREFIX}: {error}") from error
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
     except (ValueError, KeyError, TypeError) as error:
-        raise CommandFailed(f"{_FAILED}: the server's response is invalid") from error
+        raise CommandFailed(f"{_ERROR_PREFIX}: the server's response is invalid") from error
 
 
 def _print_plan(context: Context, plan: dict[str, Any]) -> None:
@@ -124,7 +124,9 @@ def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
     skipped = f" Skipped {format_count(result['problem_count'], 'problem')}." if result["problem_count"] else ""
     if is_applied:
         return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped}"
-    return "To do it, repeat the command with -yes." if result["changes"] else f"Nothing to change.{skipped}\n{_MOVES}"
+    return (
+        "To do it, repeat the command with -yes." if result["changes"] else f"Nothing to change.{skipped}\n{_MOVE_HINT}"
+    )
 
 
 UNDO: Final = Command(

@@ -41,15 +41,15 @@ DONE_NOT_STORED: Final = "Success! You are now authenticated. The token informat
 def _run_login(context: Context) -> int:
     flags = context.flags
     method = flags.get_string("method")
-    run = METHODS.get(method)
-    if run is None:
+    login_method = METHODS.get(method)
+    if login_method is None:
         raise UsageFailed(wrap_text(UNKNOWN_METHOD.format(method=method, program=context.program), 0))
     client = context.create_client()
     credentials = _parse_credentials(context, method)
     is_token_only = flags.get_bool("token-only")
     is_stored = not (flags.get_bool("no-store") or is_token_only)
     try:
-        secret = run.authenticate(client, credentials)
+        secret = login_method.authenticate(client, credentials)
         if secret is not None and secret.wrap_info is not None and is_stored:
             secret = _unwrap_login(client, secret)
         if secret is not None:

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli.commands.credentials import SendLoginRequest
+from strongroom_node.cli.commands.credentials import HiddenPrompt
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.streams import NotTerminal
@@ -17,7 +17,7 @@ _PUSH_SENT: Final = "A confirmation request was sent: approve it on your device.
 
 
 def complete_mfa(
-    context: Context, client: SyncClient, secret: ResponseEnvelope, send_login: SendLoginRequest | None
+    context: Context, client: SyncClient, secret: ResponseEnvelope, prompt_hidden: HiddenPrompt | None
 ) -> ResponseEnvelope | None:
     """Complete a login's MFA requirement interactively, and return the response with the token.
 
@@ -27,7 +27,7 @@ def complete_mfa(
     requirement = (secret.auth or {}).get("mfa_requirement")
     if not isinstance(requirement, dict):
         return secret
-    payload = _prompt_for_passcodes(context, _select_sole_methods(requirement), send_login)
+    payload = _prompt_for_passcodes(context, _select_sole_methods(requirement), prompt_hidden)
     if not payload:
         context.streams.print_stderr(wrap_text(MFA_STILL_REQUIRED, 0) + "\n")
         return secret
@@ -36,7 +36,7 @@ def complete_mfa(
 
 
 def _prompt_for_passcodes(
-    context: Context, methods: list[dict[str, Any]], send_login: SendLoginRequest | None
+    context: Context, methods: list[dict[str, Any]], prompt_hidden: HiddenPrompt | None
 ) -> dict[str, list[str]]:
     """Prompt for each method's passcode and return the MFA payload, or an empty dict if a passcode is missing."""
     payload: dict[str, list[str]] = {}
@@ -47,7 +47,7 @@ def _prompt_for_passcodes(
             continue
         prompt = f'Passcode of "{method.get("name") or method.get("id")}" ({method.get("type")}, will be hidden): '
         try:
-            passcode = "" if send_login is None else send_login(prompt).strip()
+            passcode = "" if prompt_hidden is None else prompt_hidden(prompt).strip()
         except NotTerminal:
             passcode = ""
         if not passcode:

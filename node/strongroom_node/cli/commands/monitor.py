@@ -16,12 +16,12 @@ READ_TIMEOUT_SECONDS: Final = 86_400.0
 
 
 def _stream_log(context: Context) -> int:
-    level, style = context.flags.get_string("log-level").lower(), context.flags.get_string("log-format").lower()
+    level, log_format = context.flags.get_string("log-level").lower(), context.flags.get_string("log-format").lower()
     if level not in LEVELS:
         raise UsageFailed(f"{level} is an unknown log level. Valid log levels are: [{' '.join(LEVELS)}]")
-    if style not in FORMATS:
-        raise UsageFailed(f"{style} is an unknown log format. Valid log formats are: [{' '.join(FORMATS)}]")
-    query = {"log_level": level, "log_format": style}
+    if log_format not in FORMATS:
+        raise UsageFailed(f"{log_format} is an unknown log format. Valid log formats are: [{' '.join(FORMATS)}]")
+    query = {"log_level": level, "log_format": log_format}
     try:
         with context.create_client().open(
             "GET", "sys/monitor", query=query, timeout_seconds=READ_TIMEOUT_SECONDS

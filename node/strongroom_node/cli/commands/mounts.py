@@ -30,7 +30,7 @@ MOUNT_KEYS: Final[Body] = {
     "deprecation_status": "",
 }
 MOVE_POLL_SECONDS: Final = 0.5
-_HEADER_LISTS: Final = (
+_LIST_FLAGS: Final = (
     ("audit-non-hmac-request-keys", "audit_non_hmac_request_keys", "A request key audit devices show as it is."),
     ("audit-non-hmac-response-keys", "audit_non_hmac_response_keys", "A response key audit devices show as it is."),
     ("passthrough-request-headers", "passthrough_request_headers", "A request header the mount may see."),
@@ -41,7 +41,7 @@ _HEADER_LISTS: Final = (
 def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
     """Return the flags that `enable` and `tune` share."""
     return (
-        *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _HEADER_LISTS),
+        *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _LIST_FLAGS),
         Flag("default-lease-ttl", f"The default life of the {noun}'s leases.", kind="duration"),
         Flag("description", f"Description of the {noun}."),
         Flag(
@@ -106,14 +106,14 @@ def build_tune_body(context: Context) -> Body:
 
 
 def _format_ttl_flag(context: Context, name: str) -> str:
-    length = context.flags.get_int(name)
-    if length == 0:
+    ttl_nanoseconds = context.flags.get_int(name)
+    if ttl_nanoseconds == 0:
         return ""
-    return "system" if length == -1 * SECOND else format_duration(length)
+    return "system" if ttl_nanoseconds == -1 * SECOND else format_duration(ttl_nanoseconds)
 
 
 def _collect_list_flags(context: Context) -> Body:
-    return {key: context.flags.get_list(name) for name, key, _ in _HEADER_LISTS if context.flags.is_provided(name)}
+    return {key: context.flags.get_list(name) for name, key, _ in _LIST_FLAGS if context.flags.is_provided(name)}
 
 
 def _collect_settings(context: Context) -> Body:

@@ -102,10 +102,10 @@ def _print_namespaces(context: Context, verb: str) -> int:
 
 
 def _print_usage(context: Context) -> int:
-    failed = "Error reading usage"
+    error_prefix = "Error reading usage"
     context = _enter_namespace(context, clean_path("".join(context.arguments)))
-    own_usage = context.call(failed, "GET", "sys/usage/namespace").data()
-    listing = context.call(failed, "GET", "sys/usage/namespace", query={"list": "true"}, not_found_ok=True)
+    own_usage = context.call(error_prefix, "GET", "sys/usage/namespace").data()
+    listing = context.call(error_prefix, "GET", "sys/usage/namespace", query={"list": "true"}, not_found_ok=True)
     children = listing.data().get("key_info") or {}
     if context.format != "table":
         return print_value(context, {**own_usage, "children": children})

@@ -12,7 +12,7 @@ from strongroom_node.cli.output import print_secret, print_value
 
 _CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "add_basic_constraints")
 _SIGNED_ONLY: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")
-_LISTS: Final = ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
+_SUBJECT_FIELDS: Final = ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
 _KEY_SOURCES: Final = ("internal", "existing", "kms")
 _CRITERIA: Final = (
     (Flag("subject_match", "Require the parent's subject as the issuer name.", "bool", "true"), "subject_match"),
@@ -158,7 +158,7 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
     from cryptography.x509.oid import NameOID
 
     certificate = x509.load_pem_x509_certificate(str(template["certificate"]).encode())
-    kinds = (
+    oids = (
         NameOID.ORGANIZATIONAL_UNIT_NAME,
         NameOID.ORGANIZATION_NAME,
         NameOID.COUNTRY_NAME,
@@ -169,9 +169,9 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
     )
     values = {
         field: [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(kind)]
-        for field, kind in zip(_LISTS, kinds, strict=True)
+        for field, kind in zip(_SUBJECT_FIELDS, oids, strict=True)
     }
-    common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     key = certificate.public_key()
     kind = (
         "rsa"
@@ -186,7 +186,7 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
         **_read_constraints(certificate),
         "key_type": kind,
         "ttl": f"{int(lifetime.total_seconds())}s",
-        "common_name": str(common[-1].value) if common else "",
+        "common_name": str(common_names[-1].value) if common_names else "",
     }
     return derived_settings | (
         {"key_bits": key.key_size} if isinstance(key, (rsa.RSAPublicKey, ec.EllipticCurvePublicKey)) else {}

@@ -33,7 +33,7 @@ RETURN_INDICATORS: Final = {
 
 _SEVERITIES: Final[tuple[Status, ...]] = ("critical", "warning", "informational")
 _WIDTH: Final = 120
-_HEADERS: Final = ("link", "location", "replay-nonce")
+_ACME_HEADERS: Final = ("link", "location", "replay-nonce")
 
 
 class HealthFinding(NamedTuple):
@@ -66,9 +66,9 @@ def _check_expiry(
     mount: PKIMount, path: str, description: str, expiry: datetime, limits: dict[Status, timedelta]
 ) -> HealthFinding:
     """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
-    left, day = expiry - mount.now, f"{expiry:%Y-%m-%d}"
+    remaining, day = expiry - mount.now, f"{expiry:%Y-%m-%d}"
     for status, limit in limits.items():
-        if left < limit:
+        if remaining < limit:
             return HealthFinding(status, path, f"{description} expires on {day}: replace it in time")
     return HealthFinding("ok", path, f"{description} is good until {day}")
 
@@ -159,7 +159,7 @@ def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
     response_headers = [
         str(name).lower() for name in mount.read(f"/sys/mounts/{mount.path}/tune").get("allowed_response_headers") or []
     ]
-    if missing := [name for name in _HEADERS if name not in response_headers]:
+    if missing := [name for name in _ACME_HEADERS if name not in response_headers]:
         yield HealthFinding(
             "critical", path, f"The mount does not send {', '.join(missing)}, which ACME needs: tune it"
         )
@@ -181,8 +181,8 @@ def run_checks(mount: PKIMount) -> dict[str, list[HealthFinding]]:
     """Run the enabled checks."""
     findings = {}
     for name, check in CHECKS.items():
-        parts = [part for part, parent in PARENTS.items() if parent == name]
-        if not any(mount.config.is_enabled(check_name) for check_name in (name, *parts)):
+        subchecks = [subcheck for subcheck, parent in PARENTS.items() if parent == name]
+        if not any(mount.config.is_enabled(check_name) for check_name in (name, *subchecks)):
             continue
         try:
             findings[name] = list(check(mount))

@@ -51,15 +51,17 @@ def _explain_denials(context: Context) -> int:
     data = fetch_report(context, "Error explaining denials", "GET", "sys/usage/denials", read_period(context))
     if context.format != "table":
         return print_value(context, data)
-    line, totals = context.streams.print_line, data["totals"]
-    line(f"{format_count(totals['requests'], 'request was', 'requests were')} denied{format_period(data)}.")
+    print_line, totals = context.streams.print_line, data["totals"]
+    print_line(f"{format_count(totals['requests'], 'request was', 'requests were')} denied{format_period(data)}.")
     for denial in data["denials"]:
         request = f"{denial['operation']} {denial['path']}"
         times = f"{format_count(denial['requests'], 'time')}, last at {format_time(denial['last_time'])}"
-        line("\n" + escape_controls(f"{format_owner_name(denial['caller'])}: {request} ({times})"))
-        line(escape_controls(f"    {'Not denied by the current policies. ' * denial['allowed']}{denial['summary']}"))
+        print_line("\n" + escape_controls(f"{format_owner_name(denial['caller'])}: {request} ({times})"))
+        print_line(
+            escape_controls(f"    {'Not denied by the current policies. ' * denial['allowed']}{denial['summary']}")
+        )
         if denial["suggested_rule"]:
-            line(textwrap.indent(denial["suggested_rule"], "    "))
+            print_line(textwrap.indent(denial["suggested_rule"], "    "))
     report_omitted(
         context, totals["hidden"], totals["requests"] - sum(denial["requests"] for denial in data["denials"])
     )
@@ -96,22 +98,22 @@ def read_text(context: Context, path: str) -> str:
 
 
 def _print_explanation(context: Context, data: dict[str, Any]) -> None:
-    line = context.streams.print_line
-    line(escape_controls(data["summary"]))
+    print_line = context.streams.print_line
+    print_line(escape_controls(data["summary"]))
     rows = [_format_rule(rule, "decides") for rule in data["rules"]]
     rows += [_format_rule(rule, "overridden") for rule in data["overridden_rules"]]
     rows += [_format_rule(rule, _SKIP_REASONS.get(rule["reason"], rule["reason"])) for rule in data["skipped_rules"]]
     if rows:
-        line("\n" + format_table(("Policy", "Line", "Path", "Capabilities", "Effect"), rows))
+        print_line("\n" + format_table(("Policy", "Line", "Path", "Capabilities", "Effect"), rows))
     elif data["reason"] == "no_rule":
-        line(escape_controls(f"Policies: {', '.join(data['policies']) or 'none'}"))
+        print_line(escape_controls(f"Policies: {', '.join(data['policies']) or 'none'}"))
     if data["overridden_rules"] and not data["allowed"]:
-        line("\nOnly the most specific matching path applies.")
+        print_line("\nOnly the most specific matching path applies.")
     for hint in data["hints"]:
-        line("\n" + escape_controls(hint))
+        print_line("\n" + escape_controls(hint))
     if data["suggested_rule"]:
-        line("\nThis rule allows the request and changes nothing else:\n")
-        line(textwrap.indent(data["suggested_rule"], "    "))
+        print_line("\nThis rule allows the request and changes nothing else:\n")
+        print_line(textwrap.indent(data["suggested_rule"], "    "))
 
 
 def _format_rule(rule: dict[str, Any], effect: str) -> list[str]:

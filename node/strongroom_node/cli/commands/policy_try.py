@@ -62,7 +62,7 @@ def _try_policy(context: Context) -> int:
 
 
 def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> str:
-    """Say that a policy does not exist, and suggest the nearest name if the token may list the policies."""
+    """Report that a policy does not exist, and suggest the nearest name if the token may list the policies."""
     text = f'The policy "{name}" does not exist{"" if is_held else ", and nothing holds it"}.'
     with suppress(CommandFailed):
         names = context.call(_ERROR_PREFIX, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
@@ -91,15 +91,15 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
 
 
 def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
-    line, totals = context.streams.print_line, data["totals"]
-    line(
+    print_line, totals = context.streams.print_line, data["totals"]
+    print_line(
         escape_controls(
             f'Callers with "{name}" sent {format_count(totals["requests"], "request")}{format_period(data)}.'
         )
     )
-    line(", ".join(f"{totals[effect]:,} {text}" for effect, text in _EFFECTS.items()) + ".")
+    print_line(", ".join(f"{totals[effect]:,} {text}" for effect, text in _EFFECTS.items()) + ".")
     if data["changes"]:
-        line()
+        print_line()
         rows = [
             [
                 change["effect"],
@@ -111,7 +111,7 @@ def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
             ]
             for change in data["changes"]
         ]
-        line(format_table(("Effect", "Caller", "Request", "Times", "Last", "Reason"), rows))
+        print_line(format_table(("Effect", "Caller", "Request", "Times", "Last", "Reason"), rows))
     unlisted = sum(totals[effect] for effect in _EFFECTS) - sum(change["requests"] for change in data["changes"])
     report_omitted(context, totals["hidden"], totals["hidden"] + unlisted)
 

@@ -34,12 +34,12 @@ def _find_holders(context: Context) -> int:
         streams.print_line('No policy but "root" allows this request.\n')
     if data["holders"]:
         rows = [
-            [policy["path"], ", ".join(policy["policies"]), policy["access"], *_format_use(policy)]
-            for policy in data["holders"]
+            [holder["path"], ", ".join(holder["policies"]), holder["access"], *_format_use(holder)]
+            for holder in data["holders"]
         ]
         _print_table(context, ("Holder", "Policies", "Access", "Requests", "Last"), rows)
     if data["callers"]:
-        rows = [[format_owner_name(policy), *_format_use(policy)] for policy in data["callers"]]
+        rows = [[format_owner_name(caller), *_format_use(caller)] for caller in data["callers"]]
         _print_table(context, ("Caller", "Requests", "Last"), rows)
     if data["has_usage"]:
         streams.print_line(f"{format_count(totals['callers'], 'caller')} sent this request{format_period(data)}.")

@@ -106,9 +106,7 @@ def _show_lost(context: Context) -> int:
     else:
         context.streams.print_line("The report is exact." if changes or leases else "No write was lost.")
     _print_section(context, ("Lost Change", "Operation"), [[change["path"], change["operation"]] for change in changes])
-    _print_section(
-        context, ("Unrevoked Lease", "Account"), [[change["lease_id"], change["account"]] for change in leases]
-    )
+    _print_section(context, ("Unrevoked Lease", "Account"), [[lease["lease_id"], lease["account"]] for lease in leases])
     if leases:
         context.streams.print_line("\nThese credentials stay valid until you delete them in their external systems.")
     if report["snapshot"]:

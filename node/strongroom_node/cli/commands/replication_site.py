@@ -44,16 +44,16 @@ class Site:
         self._client = SyncClient(settings, context.resolve_token() if token is None else token, is_dry_run=is_dry_run)
         self.address = redact_address(settings.address)
 
-    def read(self, error_prefix: str, path: str, *, is_lookup: bool = False) -> Body:
+    def read(self, action: str, path: str, *, is_lookup: bool = False) -> Body:
         """Return the data of a path. A lookup that a command needs for its plan is also sent in a dry run."""
         return self._context.attempt(
-            f"Error {error_prefix}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=is_lookup)
+            f"Error {action}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=is_lookup)
         ).data()
 
-    def write(self, error_prefix: str, path: str, **fields: Any) -> Response:
+    def write(self, action: str, path: str, **fields: Any) -> Response:
         """Write the fields that are not empty strings to a path."""
         body = {name: value for name, value in fields.items() if value != ""}
-        return self._context.attempt(f"Error {error_prefix}", lambda: self._client.call("PUT", _API_PATH + path, body))
+        return self._context.attempt(f"Error {action}", lambda: self._client.call("PUT", _API_PATH + path, body))
 
     def read_status(self, *, is_lookup: bool = True) -> Body:
         """Return the site's replication status."""

@@ -23,43 +23,43 @@ CHUNK_BYTES: Final = 256 * 1024
 TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
 """How long the server may take to check a snapshot, restore it, and send it to the other nodes."""
 
-OTHER_KEYS: Final = (
+OTHER_KEYS_NOTICE: Final = (
     "If the snapshot was taken under different unseal keys, every node is now sealed and accepts only the "
     'snapshot\'s keys. On each node, run: "{program} operator unseal"'
 )
-TOKENS: Final = (
+RESTORED_TOKENS_NOTICE: Final = (
     'Tokens were restored from the snapshot too. If you have none of them, run "{program} login" or, with '
     'the snapshot\'s keys, "{program} operator generate-root -init"'
 )
 _META_LABELS: Final = {"created": "of", "cluster_name": "of the cluster", "index": "with the index"}
 
 
-def _require_path(context: Context, missing: str = "Output file name is required") -> str:
+def _require_path(context: Context, missing_message: str = "Output file name is required") -> str:
     if len(context.arguments) != 1:
         raise UsageFailed(f"Incorrect arguments (expected 1, got {len(context.arguments)})")
     path = context.arguments[0]
     if not path:
-        raise UsageFailed(missing)
+        raise UsageFailed(missing_message)
     return path
 
 
 def _save_snapshot(context: Context) -> int:
     """Stream the snapshot to a temporary file and verify it before renaming, so that no backup is ever partial."""
     path = _require_path(context)
-    partial = f"{path}.incomplete"
+    partial_path = f"{path}.incomplete"
     try:
         with ProgressLine(context.streams.stderr) as progress:
             progress.start_step(1, 2)
-            _download_snapshot(context, partial, progress)
+            _download_snapshot(context, partial_path, progress)
             progress.start_step(2, 2)
-            _verify_snapshot_file(partial, progress)
-        os.replace(partial, path)  # noqa: PTH105
+            _verify_snapshot_file(partial_path, progress)
+        os.replace(partial_path, path)  # noqa: PTH105
         sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
     except DryRun:
         raise
     except CorruptArchive as error:
         raise CommandFailed(
-            f"Error taking the snapshot: the server sent an incomplete snapshot: {error}; it is left in {partial}"
+            f"Error taking the snapshot: the server sent an incomplete snapshot: {error}; it is left in {partial_path}"
         ) from error
     except (ClientError, OSError) as error:
         reason = f"open {path}: {(error.strerror or '').lower()}" if isinstance(error, OSError) else str(error)
@@ -67,16 +67,16 @@ def _save_snapshot(context: Context) -> int:
     return OK
 
 
-def _download_snapshot(context: Context, partial: str, progress: ProgressLine) -> None:
+def _download_snapshot(context: Context, partial_path: str, progress: ProgressLine) -> None:
     progress.show_wait("Waiting for the server")
     with context.create_client().open("GET", "sys/storage/raft/snapshot") as response:
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(partial)  # noqa: PTH108
-        descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+            os.unlink(partial_path)  # noqa: PTH108
+        descriptor = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             _write_body_to_file(descriptor, response, progress)
         except BaseException:  # interrupts too: a partial file must not fill the disk
-            os.unlink(partial)  # noqa: PTH108
+            os.unlink(partial_path)  # noqa: PTH108
             raise
 
 
@@ -123,8 +123,8 @@ def _restore_snapshot(context: Context) -> int:
     details = "".join(f" {word} {meta[name]}" for name, word in _META_LABELS.items() if meta.get(name))
     context.streams.print_stderr(f"Success! The snapshot{details} has replaced all data in storage.")
     if context.flags.get_bool("force"):
-        context.streams.print_stderr(wrap_text(OTHER_KEYS.format(program=context.program), 0))
-    context.streams.print_stderr(wrap_text(TOKENS.format(program=context.program), 0))
+        context.streams.print_stderr(wrap_text(OTHER_KEYS_NOTICE.format(program=context.program), 0))
+    context.streams.print_stderr(wrap_text(RESTORED_TOKENS_NOTICE.format(program=context.program), 0))
     return OK
 
 

@@ -116,18 +116,18 @@ def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[
     hosts = _build_host_key_options(
         context.flags.get_string("user-known-hosts-file"), context.flags.get_string("strict-host-key-checking")
     )
-    words = [context.flags.get_string("ssh-executable"), *hosts, f"{user}@{host}", *options]
+    command = [context.flags.get_string("ssh-executable"), *hosts, f"{user}@{host}", *options]
     import shutil
 
-    helper = shutil.which("sshpass", path=context.environment.get("PATH"))
-    if helper is None:
+    sshpass = shutil.which("sshpass", path=context.environment.get("PATH"))
+    if sshpass is None:
         context.streams.print_stderr(
             "Enter this password at the ssh prompt, or install sshpass to have it entered for you."
         )
         context.streams.print_stderr(password)
-        return _run_program(words)
-    with _open_secret_pipe(password) as end:
-        return _run_program([helper, f"-d{end}", *words], (end,))
+        return _run_program(command)
+    with _open_secret_pipe(password) as read_fd:
+        return _run_program([sshpass, f"-d{read_fd}", *command], (read_fd,))
 
 
 def _resolve_host(host: str) -> str:
@@ -152,13 +152,13 @@ def _look_up_role(context: Context, address: str) -> str:
 @contextmanager
 def _open_secret_pipe(text: str) -> Iterator[int]:
     """Yield the read end of a pipe that passes a secret to a child process. Arguments would be visible to all users."""
-    end, start = os.pipe()
+    read_fd, write_fd = os.pipe()
     try:
-        with open(start, "w", encoding="utf-8") as file:  # noqa: PTH123
+        with open(write_fd, "w", encoding="utf-8") as file:  # noqa: PTH123
             file.write(f"{text}\n")
-        yield end
+        yield read_fd
     finally:
-        os.close(end)
+        os.close(read_fd)
 
 
 # --- Running ssh
@@ -169,12 +169,12 @@ def _build_host_key_options(known_hosts: str, strict: str) -> list[str]:
     return [word for name, value in host_key_options if value for word in ("-o", f"{name}={value}")]
 
 
-def _run_program(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
+def _run_program(command: Sequence[str], pass_fds: tuple[int, ...] = ()) -> int:
     """Run a program in this terminal and return its exit code. Interrupts are left to that program to handle."""
     import subprocess
 
     try:
-        with subprocess.Popen(words, pass_fds=files) as child:  # noqa: S603  -- no shell; the user's own arguments
+        with subprocess.Popen(command, pass_fds=pass_fds) as child:  # noqa: S603  -- no shell; the user's own arguments
             while True:
                 try:
                     code = child.wait()
@@ -182,7 +182,7 @@ def _run_program(words: Sequence[str], files: tuple[int, ...] = ()) -> int:
                     continue
                 return code if code >= 0 else 128 - code
     except OSError as error:
-        raise CommandFailed(f"{words[0]} cannot be started: {(error.strerror or '').lower()}") from error
+        raise CommandFailed(f"{command[0]} cannot be started: {(error.strerror or '').lower()}") from error
 
 
 def _get_field(reply: Response, name: str) -> str:

@@ -72,10 +72,7 @@ def _change_associations(context: Context, action: str) -> int:
     if action == "remove":
         confirm_plan(
             context,
-            [
-                f"Stop syncing {_format_secret(association)}, and delete its copy at {destination}."
-                for association in secrets
-            ],
+            [f"Stop syncing {_format_secret(secret)}, and delete its copy at {destination}." for secret in secrets],
         )
     entries: list[Body] = []
     warnings: list[str] = []

@@ -22,8 +22,8 @@ def _import_version(context: Context) -> int:
 
 def _send_wrapped_key(context: Context, action: str) -> int:
     path, key_argument, *options = context.arguments
-    mount, keys, name = path.strip("/").rpartition("/keys/")
-    if not (mount and keys and name) or "/" in name:
+    mount, separator, name = path.strip("/").rpartition("/keys/")
+    if not (mount and separator and name) or "/" in name:
         raise UsageFailed(f"{path} is no transit key: name one as transit/keys/orders")
     data = parse_data(options, context.streams)
     key = _read_key_material(context, key_argument)

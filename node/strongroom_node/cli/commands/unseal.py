@@ -23,15 +23,15 @@ The raw error was:  {error}"""
 DUPLICATE_SHARE: Final = (
     "This share was already submitted and counts only once: the progress is still {progress}/{threshold}."
 )
-NOT_INVITED: Final = (
+JOIN_PENDING: Final = (
     "If this node should join an existing cluster, do not initialize it: it is waiting to join, and its "
     "log shows why it has not joined yet."
 )
-JOINS: Final = (
+JOIN_STARTED: Final = (
     "The threshold is reached, and this node is joining its cluster. It unseals once it has received the "
     "cluster's data. If it does not, check the active node's log."
 )
-DROPPED: Final = (
+SHARES_DISCARDED: Final = (
     "These shares do not combine to the key: one was mistyped, belongs to another cluster, or is from "
     "before or after a rekey. All submitted shares were discarded, so start again with the first."
 )
@@ -53,25 +53,25 @@ def _unseal_server(context: Context) -> int:
 def _submit_share(context: Context, body: Body) -> Body:
     """Submit a key share, and explain ambiguous outcomes on standard error."""
     error_prefix = "Error unsealing"
-    before = 0 if context.create_client().is_dry_run else _read_progress(context, error_prefix)
+    previous_progress = 0 if context.create_client().is_dry_run else _read_progress(context, error_prefix)
     try:
         seal = context.call(error_prefix, "PUT", "sys/unseal", body).data()
     except CommandFailed as error:
         if "Vault is not initialized" in str(error):
-            raise CommandFailed(f"{error}\n\n{wrap_text(NOT_INVITED, 0)}") from error
+            raise CommandFailed(f"{error}\n\n{wrap_text(JOIN_PENDING, 0)}") from error
         is_removed = "was removed from its cluster" in str(error)
-        if before and error.status and not is_removed and not _read_progress(context, error_prefix):
-            raise CommandFailed(f"{error}\n\n{wrap_text(DROPPED, 0)}") from error
+        if previous_progress and error.status and not is_removed and not _read_progress(context, error_prefix):
+            raise CommandFailed(f"{error}\n\n{wrap_text(SHARES_DISCARDED, 0)}") from error
         raise
-    progress = seal.get("progress") if before and seal.get("sealed") else None
-    if seal.get("duplicate_share") or progress == before:  # Vault and earlier releases lack the field
+    progress = seal.get("progress") if previous_progress and seal.get("sealed") else None
+    if seal.get("duplicate_share") or progress == previous_progress:  # Vault and earlier releases lack the field
         context.streams.print_stderr(
             DUPLICATE_SHARE.format(
                 progress=format_go_value(seal.get("progress")), threshold=format_go_value(seal.get("t"))
             )
         )
     elif progress == 0:
-        context.streams.print_stderr(wrap_text(JOINS, 0))
+        context.streams.print_stderr(wrap_text(JOIN_STARTED, 0))
     return seal
 
 

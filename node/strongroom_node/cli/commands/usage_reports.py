@@ -1,4 +1,4 @@
-"""What the commands that report on usage counters share."""
+"""Flags, requests and formatting shared by the commands that report on usage counters."""
 
 from typing import Any, Final
 
@@ -64,7 +64,7 @@ def format_period(data: dict[str, Any]) -> str:
 
 
 def report_omitted(context: Context, hidden: int, unlisted: int) -> None:
-    """Tell how many requests are not listed. `unlisted` includes the hidden ones."""
+    """Report how many requests are not listed. `unlisted` includes the hidden ones."""
     if hidden:
         context.streams.print_stderr(
             f"Not evaluated: {format_count(hidden, 'request')} to paths that this token may not see."

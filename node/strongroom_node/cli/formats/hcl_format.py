@@ -159,11 +159,11 @@ class _Printer:
                 self._position += 1
                 lines.add_comment(token.text)
             else:
-                before, self._displaced = self._displaced, []
+                outer_displaced, self._displaced = self._displaced, []
                 item = self._format_item(depth)
                 for comment in self._displaced:
                     lines.add_comment(comment)
-                self._displaced = before
+                self._displaced = outer_displaced
                 if isinstance(item, _Attribute):
                     lines.add_attribute(item)
                 else:
@@ -200,23 +200,23 @@ class _Printer:
     def _format_list(self, depth: int) -> list[str]:
         """Format a list on one line if it was written on one, otherwise with one item per line."""
         items: list[list[str]] = []
-        is_long = False
+        is_multiline = False
         while True:
-            is_long |= bool(self._skip_newlines())
+            is_multiline |= bool(self._skip_newlines())
             token = self._peek_token()
             self._position += 1
             if token.text == "]":
                 break
             if token.kind == "comment":
                 items.append([token.text])
-                is_long = True
+                is_multiline = True
             elif token.text != ",":
                 value = self._format_value(token.text, depth + 1)
-                is_long |= len(value) > 1
+                is_multiline |= len(value) > 1
                 # A heredoc's last line may contain only its marker.
                 is_heredoc = token.text.startswith("<<")
                 items.append([*value, f"{'  ' * (depth + 1)},"] if is_heredoc else [*value[:-1], value[-1] + ","])
-        if not is_long:
+        if not is_multiline:
             return ["[" + ", ".join(item[0].removesuffix(",") for item in items) + "]"]
         indent = "  " * (depth + 1)
         body = [indent + line if index == 0 else line for item in items for index, line in enumerate(item)]

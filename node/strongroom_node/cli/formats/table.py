@@ -47,8 +47,10 @@ def fit_table(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) 
     full_table = format_table(header, rows)
     if _measure_width(full_table) <= width:
         return full_table
-    before = [max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)]
-    last_width = max(width - sum(before) - len(GAP) * len(before), 1)
+    leading_widths = [
+        max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)
+    ]
+    last_width = max(width - sum(leading_widths) - len(GAP) * len(leading_widths), 1)
     lines: list[Sequence[str]] = []
     for *leading_cells, last in rows:
         first, *rest = wrap_text(last, 0, last_width).split("\n")

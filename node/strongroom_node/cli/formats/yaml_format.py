@@ -7,8 +7,8 @@ import yaml
 
 from strongroom_client.json_text import Number
 
-_TEXT: Final = "tag:yaml.org,2002:str"
-_FLOAT: Final = "tag:yaml.org,2002:float"
+_STRING_TAG: Final = "tag:yaml.org,2002:str"
+_FLOAT_TAG: Final = "tag:yaml.org,2002:float"
 # Numbers in YAML 1.2 and in Go's parser that PyYAML, which follows YAML 1.1, treats as strings: 6E7, 0o17.
 _NUMBER: Final = re.compile(
     r"[-+]?(0[bB][01]+|0[oO][0-7]+|0[xX][0-9a-fA-F]+|(\.\d+|\d+(\.\d*)?)([eE][-+]?\d+)?)", re.ASCII
@@ -26,8 +26,8 @@ class _Dumper(yaml.SafeDumper):
 
 def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     if "\n" in text:
-        return dumper.represent_scalar(_TEXT, text, style="|")
-    return dumper.represent_scalar(_TEXT, text, style=None if _is_unambiguous_string(dumper, text) else '"')
+        return dumper.represent_scalar(_STRING_TAG, text, style="|")
+    return dumper.represent_scalar(_STRING_TAG, text, style=None if _is_unambiguous_string(dumper, text) else '"')
 
 
 def _is_unambiguous_string(dumper: yaml.SafeDumper, text: str) -> bool:
@@ -37,7 +37,7 @@ def _is_unambiguous_string(dumper: yaml.SafeDumper, text: str) -> bool:
     """
     if text in {"y", "n", "Y", "N", ""} or _NUMBER.fullmatch(text.replace("_", "")):
         return False
-    return _resolve_tag(dumper, text) == _TEXT
+    return _resolve_tag(dumper, text) == _STRING_TAG
 
 
 def _resolve_tag(dumper: yaml.SafeDumper, text: str) -> str:
@@ -47,8 +47,8 @@ def _resolve_tag(dumper: yaml.SafeDumper, text: str) -> str:
 
 def _represent_number(dumper: yaml.SafeDumper, number: Number) -> yaml.ScalarNode:
     """Keep a number's notation if all parsers read it as a number; 1E5 is a string in YAML 1.1."""
-    if _resolve_tag(dumper, number.text) == _FLOAT:
-        return dumper.represent_scalar(_FLOAT, number.text)
+    if _resolve_tag(dumper, number.text) == _FLOAT_TAG:
+        return dumper.represent_scalar(_FLOAT_TAG, number.text)
     return dumper.represent_float(float(number))
 
 

@@ -61,12 +61,12 @@ class ImportJob:
 
     async def report(self, mode: Mode, progress: ProgressLine) -> Body:
         """Compare both servers without writing. An item that is pending because its write failed keeps that error."""
-        migration, current = await self._run(mode, progress)
+        migration, import_round = await self._run(mode, progress)
         outcomes = {
             path: self._failures.get(path, outcome) if outcome.status in CHANGES else outcome
-            for path, outcome in current.outcomes.items()
+            for path, outcome in import_round.outcomes.items()
         }
-        return build_report(current.totals, outcomes, migration.omissions, self._target.warnings, self._changes)
+        return build_report(import_round.totals, outcomes, migration.omissions, self._target.warnings, self._changes)
 
     async def copy(self, progress: ProgressLine) -> tuple[int, int]:
         """Run one round of copying, and return the numbers of changes and of problems."""
@@ -104,6 +104,6 @@ class ImportJob:
             if await server.identify() != cluster_id:
                 raise ImportFailed(f"{server.address} now leads to another cluster than the {server.role}")
         migration = Migration(self._source, self._target, self._support, self._copied_digests)
-        current = Round(self.state, mode, progress)
-        await run_round(migration, current)
-        return migration, current
+        import_round = Round(self.state, mode, progress)
+        await run_round(migration, import_round)
+        return migration, import_round

@@ -69,7 +69,7 @@ def _check_importable(collection: Collection, name: str, item_state: _ItemState,
 
 
 def _describe_status(status: Status, item_state: _ItemState, *, is_recorded: bool) -> str:
-    """Say why an item that differs is not written."""
+    """Explain why an item that differs is not written."""
     if status is Status.TARGET_CHANGED and item_state.actual is None:
         return item_state.describe_difference()
     causes = {
@@ -177,7 +177,7 @@ class Round:
         baseline = recorded_baseline or Baseline(target=current.target if is_default else "")
         status = decide(baseline, current)
         if status is Status.EQUAL:
-            self._settle(collection, name, current)
+            self._record_baseline(collection, name, current)
             return await self._compare_values(collection, name, item_state.source)
         _check_importable(
             collection, name, item_state, is_outdated=recorded_baseline is not None and status is Status.UPDATE
@@ -207,7 +207,7 @@ class Round:
             await collection.write(name, item_state.source, item_state.target, record_intent)
         result = self._observe(await self._read(collection, name, item_state.source))
         if result.desired == result.actual:
-            self._settle(collection, name, result)
+            self._record_baseline(collection, name, result)
         else:
             # A client may have written in between, so the import must not claim what it has just read.
             self.state.put(collection.key, name, Baseline(result.source, UNCLAIMED))
@@ -221,7 +221,7 @@ class Round:
     def _observe(self, item_state: _ItemState) -> Observation:
         return Observation(*map(self.state.fingerprint, item_state))
 
-    def _settle(self, collection: Collection, name: str, current: Observation) -> None:
+    def _record_baseline(self, collection: Collection, name: str, current: Observation) -> None:
         self.state.put(collection.key, name, Baseline(current.source, current.target) if current.source else None)
 
     async def _compare_values(self, collection: Collection, name: str, source: Body | None) -> tuple[Status, str]:

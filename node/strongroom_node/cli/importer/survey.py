@@ -20,26 +20,26 @@ _NEW_MOUNTS: Final = "new mounts"
 """The state's collection of the mounts that the import is enabling, until a round has written their configuration."""
 
 
-async def run_round(migration: Migration, current: Round) -> None:
+async def run_round(migration: Migration, import_round: Round) -> None:
     """Visit everything that the source holds. Raises ImportFailed."""
     source_table, target_table = await read_mount_table(migration.source), await read_mount_table(migration.target)
-    if current.mode is Mode.COPY:
+    if import_round.mode is Mode.COPY:
         for path in source_table.keys() - target_table.keys():
-            current.state.put(_NEW_MOUNTS, path, Baseline())
-    await current.visit([Mounts(migration, source_table, target_table)])
+            import_round.state.put(_NEW_MOUNTS, path, Baseline())
+    await import_round.visit([Mounts(migration, source_table, target_table)])
     contents: list[Collection] = []
     for path, entry in sorted(source_table.items()):
-        outcome, target_mount = current.outcomes.get(path), target_table.get(path)
+        outcome, target_mount = import_round.outcomes.get(path), target_table.get(path)
         is_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
         if path in BUILTIN_PATHS or not (
             is_planned or (target_mount and identify_type(target_mount) == identify_type(entry))
         ):
             continue
         migration.accessors[entry["accessor"]] = (target_mount or entry)["accessor"]
-        if _was_replaced(current.state, path, entry):
+        if _was_replaced(import_round.state, path, entry):
             reason = "replaced on the source; the target keeps what was imported from the earlier mount"
-            current.outcomes.setdefault(path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed=True))
-        is_new = current.state.get(_NEW_MOUNTS, path) is not None
+            import_round.outcomes.setdefault(path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed=True))
+        is_new = import_round.state.get(_NEW_MOUNTS, path) is not None
         for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
             collection.is_target_missing = is_planned
             contents.append(collection)
@@ -47,7 +47,7 @@ async def run_round(migration: Migration, current: Round) -> None:
         await _report_omissions(migration, path, omissions.get(identify_type(entry), {}))
     migration.omissions.update(catalog.SYSTEM_OMISSIONS.items())
     await _report_omissions(migration, "", catalog.SYSTEM_LISTINGS)
-    await current.visit(
+    await import_round.visit(
         [
             ACLPolicies(migration, "policies", "sys/policies/acl/"),
             PasswordPolicies(migration, "password policies", "sys/policies/password/"),
@@ -57,10 +57,10 @@ async def run_round(migration: Migration, current: Round) -> None:
             *sorted(contents, key=lambda collection: collection.kind == "secrets"),
         ]
     )
-    await current.finish()
-    if current.mode is Mode.COPY:
-        for path in current.state.list_names(_NEW_MOUNTS):
-            current.state.put(_NEW_MOUNTS, path, None)
+    await import_round.finish()
+    if import_round.mode is Mode.COPY:
+        for path in import_round.state.list_names(_NEW_MOUNTS):
+            import_round.state.put(_NEW_MOUNTS, path, None)
 
 
 def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:

@@ -106,9 +106,9 @@ class Acceptor:
         else:
             self._start_pending(client, peer, self._serve_proxied(client, peer, trusted=trusted))
 
-    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
-        self._start_pending(client, peer, self._serve(client, peer, is_inside=is_inside))
+        self._start_pending(client, peer, self._serve(client, peer, is_internal=is_internal))
 
     def _offer_to_worker(self, client: socket.socket, peer: Peer) -> bool:
         return self._dispatch is not None and self._dispatch(client, peer)
@@ -149,15 +149,15 @@ class Acceptor:
         if not self._offer_to_worker(client, peer):
             await self._serve(client, peer)
 
-    async def _serve(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+    async def _serve(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
         listener = self._listener
         connection = HTTPConnection(listener)
         connection.peer = peer
-        handshake_seconds, shutdown_seconds = (None, None) if is_inside else listener.tls_timeouts
+        handshake_seconds, shutdown_seconds = (None, None) if is_internal else listener.tls_timeouts
         await listener.loop.connect_accepted_socket(
             lambda: connection,
             client,
-            ssl=None if is_inside else listener.context,
+            ssl=None if is_internal else listener.context,
             ssl_handshake_timeout=handshake_seconds,
             ssl_shutdown_timeout=shutdown_seconds,
         )

@@ -65,7 +65,9 @@ async def _write_chunks(
     transfer_rate = TransferRate(loop.time(), listener.settings.timeouts.write)
     try:
         start = (
-            serialize_head(response, listener.fixed[response.status], listener.date(), should_close=should_close)
+            serialize_head(
+                response, listener.static_headers[response.status], listener.date(), should_close=should_close
+            )
             + framing
         )
         if head.method == "HEAD":

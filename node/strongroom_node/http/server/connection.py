@@ -292,7 +292,11 @@ class HTTPConnection(asyncio.Protocol):
         should_close = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
         is_head = head is not None and head.method == "HEAD"
         data = serialize_response(
-            response, listener.fixed[response.status], listener.date(), should_close=should_close, is_head=is_head
+            response,
+            listener.static_headers[response.status],
+            listener.date(),
+            should_close=should_close,
+            is_head=is_head,
         )
         if should_close or self._messages.buffered_bytes:
             self.transport.write(data)
@@ -356,7 +360,7 @@ class HTTPConnection(asyncio.Protocol):
             is_head = head is not None and head.method == "HEAD"
             self.transport.write(
                 serialize_response(
-                    response, listener.fixed[error.status], listener.date(), should_close=True, is_head=is_head
+                    response, listener.static_headers[error.status], listener.date(), should_close=True, is_head=is_head
                 )
             )
             self._discard_remaining_input()

@@ -71,7 +71,7 @@ class Listener:
 
     def _use_settings(self, settings: ListenerSettings) -> None:
         self.settings = settings
-        self.fixed = StaticHeaderCache(settings)
+        self.static_headers = StaticHeaderCache(settings)
 
     @property
     def port(self) -> int:
@@ -117,10 +117,10 @@ class Listener:
         self._acceptor = Acceptor(self, ())
         self._sweep_periodically()
 
-    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_inside: bool = False) -> None:
+    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         if self._acceptor is not None and not self._is_closed:
-            self._acceptor.adopt_connection(client, peer, is_inside=is_inside)
+            self._acceptor.adopt_connection(client, peer, is_internal=is_internal)
         else:
             client.close()
 
@@ -194,11 +194,11 @@ class Listener:
 
     def _evict_idle(self, connections_max: int) -> bool:
         """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
-        before = self.loop.time() - _UNUSED_CONNECTION_SECONDS
+        idle_cutoff = self.loop.time() - _UNUSED_CONNECTION_SECONDS
         idle_connections = [
             connection
             for connection in self.connections
-            if not (connection.is_busy or (connection.has_received_data and connection.since > before))
+            if not (connection.is_busy or (connection.has_received_data and connection.since > idle_cutoff))
         ]
         idle_connections.sort(key=lambda connection: (connection.has_received_data, connection.since))
         for connection in idle_connections[: 1 + connections_max // _EVICTION_BATCH_DIVISOR]:
@@ -216,18 +216,18 @@ class Listener:
         if self.is_draining and not self.connections and not self._has_pending_connections():
             self._drained.set()
 
-    def reserve_body_bytes(self, before: int, after: int) -> int:
-        """Change a body's share of the memory budget from `before` to `after` bytes. Raises WireError (503)."""
-        total = self.body_bytes + after - before
+    def reserve_body_bytes(self, old_bytes: int, new_bytes: int) -> int:
+        """Change a body's share of the memory budget from `old_bytes` to `new_bytes` bytes. Raises WireError (503)."""
+        total = self.body_bytes + new_bytes - old_bytes
         request_bytes_max = self.settings.request_bytes_max
         if (
-            after > max(before, _SMALL_BODY_BYTES)
+            new_bytes > max(old_bytes, _SMALL_BODY_BYTES)
             and total > max(BODIES_BYTES_MAX, request_bytes_max)
             and request_bytes_max > 0
         ):
             raise WireError(503, "too many large requests are in flight; the request was not executed")
         self.body_bytes = total
-        return after
+        return new_bytes
 
     def expire_connections(self, now: float) -> None:
         """Time out the connections whose deadline is before `now`, in seconds of the loop's clock."""

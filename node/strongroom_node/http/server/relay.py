@@ -15,9 +15,9 @@ class _RelayEnd(asyncio.Protocol):
 
     def __init__(self, transport: Any = None) -> None:
         self.transport = transport
-        self.is_done = asyncio.Event()
+        self.eof = asyncio.Event()
         """Set when this side has finished sending."""
-        self.ended = asyncio.Event()
+        self.closed = asyncio.Event()
         self.other: _RelayEnd
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -28,9 +28,9 @@ class _RelayEnd(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Propagate a half-close. With TLS, or once both sides have sent EOF, close both transports."""
-        self.is_done.set()
+        self.eof.set()
         other = self.other.transport
-        if self.other.is_done.is_set() or not other.can_write_eof():
+        if self.other.eof.is_set() or not other.can_write_eof():
             return False
         if not other.is_closing():
             other.write_eof()
@@ -43,8 +43,8 @@ class _RelayEnd(asyncio.Protocol):
         self.other.transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.is_done.set()
-        self.ended.set()
+        self.eof.set()
+        self.closed.set()
         if exc is None:
             self.other.transport.close()
         else:
@@ -63,7 +63,7 @@ class _ClientEnd(_RelayEnd):
         self._connection.pause_writing()
 
     def resume_writing(self) -> None:
-        if not self.other.is_done.is_set():
+        if not self.other.eof.is_set():
             self._connection.deadline = 0.0
         super().resume_writing()
 
@@ -80,10 +80,10 @@ async def relay_connection(connection: "HTTPConnection", received: bytes, relay_
         process_end.transport.write(received)
         connection.transport.set_protocol(client_end)
         connection.transport.resume_reading()
-        await process_end.is_done.wait()
+        await process_end.eof.wait()
         connection.pause_writing()  # start the write timeout for the client to read the rest and close
-        await process_end.ended.wait()
-        await client_end.ended.wait()
+        await process_end.closed.wait()
+        await client_end.closed.wait()
     finally:
         if process_end.transport is not None:
             process_end.transport.abort()

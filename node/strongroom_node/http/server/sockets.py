@@ -43,7 +43,7 @@ def _bind_addresses(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int)
     """Bind the addresses that this system has, all on the first one's port. Raises OSError."""
     bound: list[socket.socket] = []
     last_error: OSError | None = None
-    with ExitStack() as undo:
+    with ExitStack() as cleanup:
         for family, address in dict.fromkeys(addresses):
             try:
                 server_socket = socket.create_server((address[0], port, *address[2:]), family=family, backlog=BACKLOG)
@@ -53,12 +53,12 @@ def _bind_addresses(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int)
                 if error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
                     raise last_error from None
                 continue
-            undo.callback(server_socket.close)
+            cleanup.callback(server_socket.close)
             bound.append(_set_nonblocking(server_socket))
             port = server_socket.getsockname()[1]
         if last_error is not None and not bound:
             raise last_error
-        undo.pop_all()
+        cleanup.pop_all()
     return bound
 
 
@@ -79,14 +79,14 @@ class UnixSocket:
         self.path = path
         _remove_stale_socket(path)
         self.socket = _set_nonblocking(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-        before = os.umask(0o777 & ~_MODE)
+        previous_umask = os.umask(0o777 & ~_MODE)
         try:
             self.socket.bind(str(path))
         except OSError:
             self.socket.close()
             raise
         finally:
-            os.umask(before)
+            os.umask(previous_umask)
         self._inode = path.lstat().st_ino
         try:
             os.chown(path, _resolve_uid(settings.socket_user), _resolve_gid(settings.socket_group))

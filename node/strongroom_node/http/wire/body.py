@@ -22,10 +22,10 @@ BODY_TOO_LARGE: Final = "http: request body too large"
 class SizedBodyParser:
     """A body with a declared length."""
 
-    __slots__ = ("_data", "_missing")
+    __slots__ = ("_data", "_remaining")
 
     def __init__(self, length: int) -> None:
-        self._missing = length
+        self._remaining = length
         self._data = bytearray()
 
     @property
@@ -35,11 +35,11 @@ class SizedBodyParser:
 
     def feed(self, data: bytes, offset: int) -> int | None:
         """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
-        end = offset + self._missing
+        end = offset + self._remaining
         chunk = data[offset:end]
         self._data += chunk
-        self._missing -= len(chunk)
-        return None if self._missing else end
+        self._remaining -= len(chunk)
+        return None if self._remaining else end
 
     def take_all(self) -> bytes:
         """Return the entire body once it is complete."""
@@ -58,14 +58,23 @@ class ChunkedBodyParser:
     limit).
     """
 
-    __slots__ = ("_bytes_max", "_chunk_missing", "_chunks", "_data", "_rest", "_size", "_state", "_trailer_bytes")
+    __slots__ = (
+        "_bytes_max",
+        "_chunk_remaining",
+        "_chunks",
+        "_data",
+        "_partial_line",
+        "_size",
+        "_state",
+        "_trailer_bytes",
+    )
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self._rest = b""
+        self._partial_line = b""
         self._data = bytearray()
         self._size = 0
-        self._chunk_missing = 0
+        self._chunk_remaining = 0
         self._chunks = 0
         self._trailer_bytes = 0
         self._state = "size"
@@ -77,18 +86,18 @@ class ChunkedBodyParser:
 
     def feed(self, data: bytes, offset: int) -> int | None:
         """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
-        before = len(self._rest) - offset
-        if self._rest:
-            data, offset, self._rest = self._rest + data[offset:], 0, b""
+        carried_bytes = len(self._partial_line) - offset
+        if self._partial_line:
+            data, offset, self._partial_line = self._partial_line + data[offset:], 0, b""
         else:
-            before = 0
+            carried_bytes = 0
         while True:
             if self._state == "data":
-                chunk = data[offset : offset + self._chunk_missing]
+                chunk = data[offset : offset + self._chunk_remaining]
                 self._data += chunk
-                self._chunk_missing -= len(chunk)
+                self._chunk_remaining -= len(chunk)
                 offset += len(chunk)
-                if self._chunk_missing:
+                if self._chunk_remaining:
                     return None
                 self._state = "data end"
             line_end = data.find(b"\r\n", offset)
@@ -98,7 +107,7 @@ class ChunkedBodyParser:
             is_last = self._parse_line(data[offset:line_end])
             offset = line_end + 2
             if is_last:
-                return offset - before
+                return offset - carried_bytes
 
     def take_all(self) -> bytes:
         """Return the entire body once it is complete."""
@@ -114,7 +123,7 @@ class ChunkedBodyParser:
         bound = _TRAILER_BYTES_MAX if self._state == "trailer" else _CHUNK_LINE_BYTES_MAX
         if len(tail) > bound or b"\n" in tail or (self._state == "data end" and tail not in {b"", b"\r"}):
             raise WireError(400, "malformed chunk")
-        self._rest = tail
+        self._partial_line = tail
 
     def _parse_line(self, line: bytes) -> bool:
         """Parse one line and return whether it ends the body."""
@@ -131,12 +140,12 @@ class ChunkedBodyParser:
         match = _CHUNK_LINE.fullmatch(line) if len(line) <= _CHUNK_LINE_BYTES_MAX else None
         if match is None:
             raise WireError(400, "malformed chunk")
-        self._chunk_missing = int(match[1], 16)
-        self._size += self._chunk_missing
+        self._chunk_remaining = int(match[1], 16)
+        self._size += self._chunk_remaining
         if self._size > self._bytes_max > 0:
             raise WireError(413, BODY_TOO_LARGE)
         self._chunks += 1
         if self._chunks > SMALL_CHUNKS_MAX + self._size // CHUNK_BYTES_MEAN_MIN:
             raise WireError(400, "chunks are too small")
-        self._state = "data" if self._chunk_missing else "trailer"
+        self._state = "data" if self._chunk_remaining else "trailer"
         return False

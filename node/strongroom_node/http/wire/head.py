@@ -69,7 +69,7 @@ _INTERPRETED_HEADERS: Final = _SINGLE_VALUE_HEADERS | {
 
 _LATER_VERSIONS: Final = frozenset(b"HTTP/1.%d" % minor for minor in range(2, 10))
 
-_PLAIN: Final = re.compile(rb"(GET|LIST|POST|PUT|DELETE) (/[\w/.~%?=&+:@,*-]*+) HTTP/1\.1", re.ASCII)
+_SIMPLE_REQUEST_LINE: Final = re.compile(rb"(GET|LIST|POST|PUT|DELETE) (/[\w/.~%?=&+:@,*-]*+) HTTP/1\.1", re.ASCII)
 """A request line that every parser interprets in the same way."""
 
 _AUTHORITY: Final = re.compile(r"https?://[^/?#]+(?=/)", re.IGNORECASE)
@@ -95,7 +95,7 @@ class RequestOptions(NamedTuple):
 class RequestHead(msgspec.Struct, eq=False):
     """A request line and headers. `target` is as sent, without scheme and host. `length` is None for a chunked body.
 
-    `knows_chunks` is true for HTTP/1.1, which allows a chunked response. `sender` caches what `decode` read from the
+    `knows_chunks` is true for HTTP/1.1, which allows a chunked response. `sender` caches the request options in the
     headers.
     """
 
@@ -129,10 +129,10 @@ class HeadParser:
         """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
         cached, lines = self._cached_head, self._lines
         if cached is not None and data.endswith(lines):
-            first = _PLAIN.fullmatch(data, 0, len(data) - len(lines))
-            if first is not None:
+            request_line = _SIMPLE_REQUEST_LINE.fullmatch(data, 0, len(data) - len(lines))
+            if request_line is not None:
                 head = RequestHead(
-                    first[1].decode(), first[2].decode(), cached.headers, cached.length, keeps_alive=True
+                    request_line[1].decode(), request_line[2].decode(), cached.headers, cached.length, keeps_alive=True
                 )
                 head.sender = cached.sender
                 return head
@@ -146,11 +146,15 @@ class HeadParser:
     def _parse_uncached(self, data: bytes) -> RequestHead:
         verb = _read_method(data)
         end = data.find(b"\r\n")
-        first = data[:end]
-        if data.count(b"\n") != data.count(b"\r\n") or data.find(0) >= 0 or not (first.isascii() or _is_utf8(first)):
+        request_line = data[:end]
+        if (
+            data.count(b"\n") != data.count(b"\r\n")
+            or data.find(0) >= 0
+            or not (request_line.isascii() or _is_utf8(request_line))
+        ):
             raise WireError(400, _MALFORMED)
-        if first[-8:] in _LATER_VERSIONS:  # RFC 9110, section 2.5: treat as the highest supported minor version
-            data = first[:-1] + b"1" + data[end:]
+        if request_line[-8:] in _LATER_VERSIONS:  # RFC 9110, section 2.5: treat as the highest supported minor version
+            data = request_line[:-1] + b"1" + data[end:]
         if verb in _UNKNOWN_TO_PARSER:
             data = b"GET" + data[len(verb) :]
         callbacks = self._callbacks
@@ -275,11 +279,11 @@ def _build_headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDic
     return headers
 
 
-def _read_body_length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | None:
+def _read_body_length(headers: CIMultiDictProxy[str], *, is_http_11: bool) -> int | None:
     """Return the body's length, or None if it is chunked. Raises WireError."""
     if "Transfer-Encoding" in headers:
         codings = [coding.lower() for coding in headers.getall("Transfer-Encoding")]
-        if "Content-Length" in headers or not is_11:
+        if "Content-Length" in headers or not is_http_11:
             raise WireError(400, _MALFORMED)
         if codings != ["chunked"]:
             raise WireError(501, "only the chunked transfer coding is supported")
@@ -302,13 +306,13 @@ def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_ma
             target = target[authority.end() :]
     if not version.startswith("1."):
         raise WireError(505, "HTTP/1.1 is spoken here")
-    is_11 = version == "1.1"
-    if is_11 and "Host" not in headers:
+    is_http_11 = version == "1.1"
+    if is_http_11 and "Host" not in headers:
         raise WireError(400, _MALFORMED)
-    length = _read_body_length(headers, is_11=is_11)
-    head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_11 and callbacks.keeps_alive)
-    head.knows_chunks = is_11
-    if (expectation := headers.get("Expect")) is not None and is_11:
+    length = _read_body_length(headers, is_http_11=is_http_11)
+    head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_http_11 and callbacks.keeps_alive)
+    head.knows_chunks = is_http_11
+    if (expectation := headers.get("Expect")) is not None and is_http_11:
         if expectation.lower() != "100-continue":
             raise WireError(417, "unsupported Expect header")
         head.expects_continue = True

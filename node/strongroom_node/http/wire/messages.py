@@ -16,8 +16,8 @@ class MessageReader:
     """The receive buffer of one connection and the message being parsed from it."""
 
     __slots__ = (
+        "_body_parser",
         "_buffer",
-        "_current_head",
         "_offset",
         "_parser",
         "awaits_continue",
@@ -34,7 +34,7 @@ class MessageReader:
         self._offset = 0
         self.buffered_bytes = 0
         """Number of buffered bytes that have not been consumed."""
-        self._current_head: SizedBodyParser | ChunkedBodyParser = SizedBodyParser(0)
+        self._body_parser: SizedBodyParser | ChunkedBodyParser = SizedBodyParser(0)
         self.head: RequestHead | None = None
         """The head of the message whose body is being received."""
         self.body: bytes | None = b""
@@ -78,12 +78,12 @@ class MessageReader:
                 self.body = self._take_bytes(head.length)  # most bodies arrive with their head, and need no parser
                 return head
             self.head = head
-            self._current_head = _create_body_parser(head, body_bytes_max)
+            self._body_parser = _create_body_parser(head, body_bytes_max)
             self.awaits_continue = head.expects_continue and not self.buffered_bytes
-        if not self.feed_body(self._current_head, is_chunked=head.length is None):
-            self.body_bytes = self._current_head.size
+        if not self.feed_body(self._body_parser, is_chunked=head.length is None):
+            self.body_bytes = self._body_parser.size
             return None
-        self.body = self._current_head.take_all()
+        self.body = self._body_parser.take_all()
         self.head, self.body_bytes = None, 0
         return head
 

@@ -22,9 +22,9 @@ def is_upload(head: RequestHead) -> bool:
 
 
 class IncomingUpload:
-    """An upload in progress. `taken` is called whenever the consumer has read a chunk.
+    """An upload in progress. `on_consumed` is called whenever the consumer has read a chunk.
 
-    `invite` is called once, when the consumer starts reading, if the client is waiting for `100 Continue`.
+    `send_continue` is called once, when the consumer starts reading, if the client is waiting for `100 Continue`.
     """
 
     def __init__(
@@ -52,13 +52,13 @@ class IncomingUpload:
         """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
         if self._error is not None:
             return None
-        before = self._framing.size
+        previous_size = self._framing.size
         try:
             end = self._framing.feed(data, offset)
         except WireError as error:
             self.fail(error)
             return None
-        self.transfer_rate.record_bytes(self._framing.size - before)
+        self.transfer_rate.record_bytes(self._framing.size - previous_size)
         self.is_complete = end is not None
         self._wake_consumer()
         return end

@@ -45,7 +45,7 @@ def _encode(value: Any, special: re.Pattern[str], indent: str, margin: str) -> s
     if isinstance(value, list):
         brackets, parts = "[]", [_encode(item, special, indent, inner_indent) for item in value]
     else:
-        entries = value.fields.items() if isinstance(value, Struct) else sort_items(_name_keys(value))
+        entries = value.fields.items() if isinstance(value, Struct) else sort_items(_stringify_keys(value))
         brackets, colon = "{}", ": " if indent else ":"
         parts = [
             _encode_scalar(key, special) + colon + _encode(item, special, indent, inner_indent) for key, item in entries
@@ -53,7 +53,7 @@ def _encode(value: Any, special: re.Pattern[str], indent: str, margin: str) -> s
     return brackets[0] + inner_indent + f",{inner_indent}".join(parts) + margin + brackets[1] if parts else brackets
 
 
-def _name_keys(mapping: dict[Any, Any]) -> dict[str, Any]:
+def _stringify_keys(mapping: dict[Any, Any]) -> dict[str, Any]:
     return {format_value(key): item for key, item in mapping.items()}
 
 

@@ -24,7 +24,7 @@ _CERTIFICATE_TYPE: Final = "sprig.certificate"
 
 # The constants of the Master Password algorithm, version 3, which `derivePassword` implements.
 _SCOPE: Final = b"com.lyndir.masterpassword"
-_SHAPES: Final = {
+_PASSWORD_TEMPLATES: Final = {
     "maximum": "anoxxxxxxxxxxxxxxxxx axxxxxxxxxxxxxxxxxno",
     "long": " ".join(
         f"{first}no{second}{third} {first}{second}no{third} {first}{second}{third}no"
@@ -68,13 +68,13 @@ def _derive_password(context: FunctionContext, counter: int, kind: str, password
 
     if not 0 <= counter < 1 << 32:
         raise FunctionError("the counter is out of range")
-    if kind not in _SHAPES:
+    if kind not in _PASSWORD_TEMPLATES:
         return f"cannot find password template {kind}"
     context.budget.spend(2 * _HASH_STEPS)
     key = hashlib.scrypt(to_bytes(password), salt=add_scope(user), n=1 << 15, r=8, p=2, maxmem=64 << 20)
     seed = hmac.digest(key, add_scope(site) + counter.to_bytes(4), "sha256")
-    shapes = _SHAPES[kind].split()
-    alphabets = map(_ALPHABETS.__getitem__, shapes[seed[0] % len(shapes)])
+    templates = _PASSWORD_TEMPLATES[kind].split()
+    alphabets = map(_ALPHABETS.__getitem__, templates[seed[0] % len(templates)])
     return "".join(alphabet[byte % len(alphabet)] for alphabet, byte in zip(alphabets, seed[1:], strict=False))
 
 

@@ -100,7 +100,7 @@ def _wrap_with(width: int, separator: str, text: str) -> str:
     return _wrap_lines(text, width, separator, splits_words=True)
 
 
-def _choose_number(singular: str, plural: str, count: int) -> str:
+def _pluralize(singular: str, plural: str, count: int) -> str:
     return singular if count == 1 else plural
 
 
@@ -115,7 +115,7 @@ WORD_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_hello": _greet,
     "sprig_initials": _take_initials,
     "sprig_nospace": _remove_spaces,
-    "sprig_plural": _choose_number,
+    "sprig_plural": _pluralize,
     "sprig_swapcase": _swap_case,
     "sprig_title": _capitalize_words,
     "sprig_untitle": _uncapitalize_words,
