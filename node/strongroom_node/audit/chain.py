@@ -163,7 +163,7 @@ def _find_faults(
     if previous_link is None:
         return
     if number <= previous_link.number:
-        yield f"record {number} comes again, behind {previous_link.number}"
+        yield f"record {number} is repeated after {previous_link.number}"
     elif number > previous_link.number + 1:
         yield _describe_gap(previous_link.number + 1, number - 1)
     elif record.previous != previous_link.hash:

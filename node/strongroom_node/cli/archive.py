@@ -112,7 +112,7 @@ def _read_header(stream: gzip.GzipFile) -> tuple[str, int] | None:
         if not any(block):
             return None
         if _parse_octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
-            raise CorruptArchive("it is no tar")
+            raise CorruptArchive("it is not a tar archive")
         kind, size = block[156:157], _parse_size(block[124:136])
         if kind in {b"x", b"g"} and size <= SMALL_FILE_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
             match = _SIZE_RECORD.search(b"".join(_read_content(stream, size)))
@@ -149,5 +149,5 @@ def _parse_size(field: bytes) -> int:
 def _parse_octal(field: bytes) -> int:
     digits = field.strip(b" \x00")
     if not re.fullmatch(rb"[0-7]+", digits):
-        raise CorruptArchive("it is no tar")
+        raise CorruptArchive("it is not a tar archive")
     return int(digits, 8)

@@ -25,7 +25,7 @@ def find_syntax_hint(text: str, offset: int, *, is_json: bool) -> str:
     if match := _WORD.match(text, offset):
         word = match[0].lower()
         if word in _CONSTANTS and word != match[0]:
-            return f"{word} is written small"
+            return f"{word} must be lower case"
         return "" if word in _CONSTANTS else "a text needs double quotes"
     if char == "{" and not is_json and (match := _COMMENTS.match(text, 0, offset + 1)) and match.end() == offset:
         return "if this is JSON: it has no comments, and begins with {"

@@ -62,7 +62,7 @@ class GenerateRootBody(msgspec.Struct):
 
     def __repr__(self) -> str:
         """Omit the one-time password."""
-        return "<RootBody>"
+        return "<GenerateRootBody>"
 
 
 class JoinBody(msgspec.Struct):

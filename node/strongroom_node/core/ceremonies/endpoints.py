@@ -35,7 +35,7 @@ class CeremonyRequest(NamedTuple):
 
     def __repr__(self) -> str:
         """Omit the body, which may hold a key share."""
-        return f"<Asked {self.method}>"
+        return f"<CeremonyRequest {self.method}>"
 
 
 class UnsupportedMethod(UnsupportedOperation):
