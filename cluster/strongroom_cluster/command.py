@@ -38,16 +38,16 @@ def decode_write(command: bytes) -> list[bytes | None]:
     try:
         decoded = msgpack.unpackb(command, raw=False)
     except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
-        raise CommandInvalid("a command is not readable") from error
+        raise CommandInvalid("a command is not valid msgpack") from error
     match decoded:
         case [version, list(keys_and_payloads)] if (
             version == VERSION_WRITE and len(keys_and_payloads) % 2 == 0 and _are_operations_valid(keys_and_payloads)
         ):
             return keys_and_payloads
         case [int(version), *_] if version != VERSION_WRITE:
-            raise CommandInvalid(f"a command has version {version}; this program knows {VERSION_WRITE}")
+            raise CommandInvalid(f"a command has version {version}; this program supports {VERSION_WRITE}")
         case _:
-            raise CommandInvalid("a command has a wrong shape")
+            raise CommandInvalid("a command is malformed")
 
 
 def _are_operations_valid(keys_and_payloads: list[object]) -> bool:

@@ -84,7 +84,7 @@ def test_rewritten_tail_is_detected_by_the_anchors(at):
     assert any("than the cluster knows" in fault.description for fault in find_faults([*LOG[:at], *forged]))
 
 
-def test_log_without_anchors_or_records_is_a_fault():
+def test_log_without_anchors_or_records_fails_verification():
     assert "no anchor for chain" in find_faults(LOG, {})[0].description
     assert "no record" in find_faults([])[0].description
 
@@ -92,7 +92,7 @@ def test_log_without_anchors_or_records_is_a_fault():
 @pytest.mark.parametrize(
     "line", [b"", b"\n", b"{}\n", b"\xff" * 300 + b"\n", LOG[0][:-1], LOG[0].replace(PREFIX, b"q: ")]
 )
-def test_line_that_is_not_a_record_is_a_fault(line):
+def test_line_that_is_not_a_record_fails_verification(line):
     assert any("no audit record" in fault.description for fault in find_faults([line, *LOG]))
 
 

@@ -39,9 +39,9 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
         try:
             socket.create_connection((url.hostname, url.port or API_PORT), CONNECT_TIMEOUT_SECONDS).close()
         except OSError as error:
-            reason = error.strerror or "no answer"
-            repair = "Start that node, or correct retry_join. Otherwise check DNS and the firewall between the nodes."
-            yield warning("member", f"{address} cannot be reached: {reason}", repair)
+            reason = error.strerror or "timed out"
+            remedy = "Start that node, or correct retry_join. Otherwise check DNS and the firewall between the nodes."
+            yield warning("member", f"{address} cannot be reached: {reason}", remedy)
 
 
 def check_database(config: ServerConfig) -> Iterator[Finding]:
@@ -76,7 +76,7 @@ async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
 
 def check_seal(config: ServerConfig) -> Iterator[Finding]:
     """Check that the seal can encrypt and decrypt a key."""
-    repair = "Check the seal's stanza, its key service, and the network path to it. Until then the node stays sealed."
+    remedy = "Check the seal's stanza, its KMS, and the network path to it. Until then the node stays sealed."
     try:
         seal, _ = create_seals(config.seals, Metrics())
     except SealConfigInvalid as error:
@@ -90,6 +90,6 @@ def check_seal(config: ServerConfig) -> Iterator[Finding]:
     try:
         seal_health = asyncio.run(health())
     except TimeoutError:
-        seal_health = SealHealth(is_healthy=False, reason="no answer")
+        seal_health = SealHealth(is_healthy=False, reason="timed out")
     if not seal_health.is_healthy:
-        yield failure("seal", f'"{seal.kind}" does not work: {seal_health.reason}', repair)
+        yield failure("seal", f'"{seal.kind}" does not work: {seal_health.reason}', remedy)
