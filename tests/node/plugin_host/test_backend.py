@@ -102,6 +102,20 @@ async def test_lease_is_limited_and_a_secret_without_a_lease_is_revoked(node):
         await node.expect_error("read", f"fake/{path}", token, reply=reply)
         assert (await node.request("read", "fake/items/revoke")).data["path"] == path
 
+    for operation, path, fields, revoked_data in [
+        ("read", "array", {"data": "[1]"}, "{}"),
+        ("read", "status", {"data": '{"http_status_code": 1}'}, '{"http_status_code": 1}'),
+        ("read", "error", {"data": '{"error": "failed"}'}, '{"error": "failed"}'),
+        ("read", "token", {"auth": PluginAuth()}, "{}"),
+        ("list", "keys/", {"data": '{"keys": 7}'}, '{"keys": 7}'),
+    ]:
+        await node.expect_error(operation, f"fake/{path}", reply=encode_reply(secret=PluginSecret(YEAR), **fields))
+        revocation = (await node.request("read", "fake/items/revoke")).data
+        assert (revocation["path"], revocation["data"]) == (path, revoked_data)
+    with capture_logs() as records:
+        await node.expect_error("read", "fake/creds", reply=encode_reply(secret=PluginSecret(YEAR, "[1]")))
+    assert "secret has no lease and was not revoked" in str(records)
+
     login = encode_reply(auth=PluginAuth(YEAR, policies=["admin"]))
     assert "only a login path of an auth method" in str(await node.expect_error("read", "fake/login", "", reply=login))
     await node.core.periodic.run_hooks()

@@ -26,7 +26,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import LeaseTerms, Operation, Request
-from strongroom_node.sdk.response import Response, Secret, build_plain_response
+from strongroom_node.sdk.response import Response, build_plain_response
 from strongroom_storage.errors import StorageError
 
 SETUP_RETRY_SECONDS: Final = 1.0
@@ -168,7 +168,6 @@ class PluginEngine(Engine):
 
     async def handle_request(self, request: Request) -> Response | None:
         """Pass a client's request to the plugin, once, and create the lease or the login that it returns."""
-        is_login = request.declaration is paths.UNAUTHENTICATED
         async with self._use_backend() as backend:
             if backend.select_declaration(request.relative) is not request.declaration:
                 raise Unavailable("the plugin was replaced after this request was authorized; retry it")
@@ -180,37 +179,47 @@ class PluginEngine(Engine):
             finally:
                 contexts = backend.callbacks.request_contexts
                 contexts[:] = [other for other in contexts if other is not context]
-            data = responses.decode_data(self._name, reply, is_login=is_login)
-            if (message := reply.response) is None:
-                return None
-            if request.operation is Operation.LIST:
-                responses.require_key_list(self._name, data)
-            response = responses.build_response(self._name, message, data, wrap_ttl=request.wrap_ttl)
-            request.wrap_ttl = request.wrap_ttl and response.wrap_ttl  # the wrapper prefers the request's TTL
-            if message.auth is not None:
-                if not (is_login and self.mount.is_auth):
-                    raise PluginFailed(self._name, "only a login path of an auth method may return a token")
-                response.login = responses.build_login(self._name, message.auth)
-            if message.secret is not None:
-                secret = responses.build_secret(self._name, message.secret, message.data)
-                response.warnings += await self._create_lease(request, secret)
-                response.secret = secret
-            return response
+            try:
+                return await self._accept_reply(request, reply)
+            except (RequestError, StorageError):
+                if reply.response is not None and reply.response.secret is not None:
+                    await self._revoke_unleased_secret(request, reply.response.secret, reply.response.data)
+                raise
 
-    async def _create_lease(self, request: Request, secret: Secret) -> list[str]:
-        """Store the lease of a secret that already exists, and return the warnings. On failure, revoke the secret."""
-        try:
-            if request.declaration is paths.UNAUTHENTICATED:
+    async def _accept_reply(self, request: Request, reply: messages.RequestReply) -> Response | None:
+        """Validate and convert a reply. Storing its lease is the last step, so an error leaves none."""
+        is_login = request.declaration is paths.UNAUTHENTICATED
+        data = responses.decode_data(self._name, reply, is_login=is_login)
+        if (message := reply.response) is None:
+            return None
+        if request.operation is Operation.LIST:
+            responses.require_key_list(self._name, data)
+        response = responses.build_response(self._name, message, data, wrap_ttl=request.wrap_ttl)
+        request.wrap_ttl = request.wrap_ttl and response.wrap_ttl  # the wrapper prefers the request's TTL
+        if message.auth is not None:
+            if not (is_login and self.mount.is_auth):
+                raise PluginFailed(self._name, "only a login path of an auth method may return a token")
+            response.login = responses.build_login(self._name, message.auth)
+        if message.secret is not None:
+            if is_login:
                 raise PluginFailed(self._name, "an unauthenticated path may not return a lease")
-            return (await self.system.intend(request, secret).settle({})).warnings
-        except (RequestError, StorageError):
+            response.secret = responses.build_secret(self._name, message.secret, message.data)
+            response.warnings += (await self.system.intend(request, response.secret).settle({})).warnings
+        return response
+
+    async def _revoke_unleased_secret(self, request: Request, message: messages.PluginSecret, data: str) -> None:
+        """Revoke the secret of a failed request, or log that it remains. `data` is that of the plugin's response."""
+        try:
+            responses.decode_object(self._name, data)
+        except PluginFailed:
+            data = ""  # the plugin's SDK would reject a revocation with this data
+        try:
+            secret = responses.build_secret(self._name, message, data)
             revocation = Request(Operation.REVOKE, request.path, relative=request.relative, secret_data=secret.internal)
             revocation.lease = LeaseTerms(issue_time=self.system.now(), ttl=secret.ttl)
-            try:
-                await self.revoke_secret(revocation)
-            except (RequestError, StorageError) as error:
-                _log.error("secret has no lease and was not revoked", path=request.path, error=type(error).__name__)
-            raise
+            await self.revoke_secret(revocation)
+        except (RequestError, StorageError) as error:
+            _log.error("secret has no lease and was not revoked", path=request.path, error=type(error).__name__)
 
     async def handle_help(self, request: Request) -> Response:
         """Return the plugin's help. As in Vault, it has no envelope."""
