@@ -26,6 +26,9 @@ RESTART_BACKOFF: Final = Backoff(1.0, 30.0)
 STABLE_SECONDS: Final = 60.0
 """A process that crashes after this time, or for the first time, is restarted without a delay."""
 
+PROCESSES_MAX: Final = 1024
+"""The plugin processes of a node. At 30 MB or more each, that is above what a node runs on purpose."""
+
 _log = structlog.get_logger("plugin")
 
 
@@ -153,6 +156,9 @@ class PluginHost:
         with await self._run_blocking(lambda: os.fdopen(open_verified(self.settings, binary), "rb")) as executable:
             if stop_count != self._stop_count or term not in {None, self._get_term()}:
                 raise PluginUnavailable(binary.name, "this node was sealed or lost leadership")
+            if len(self._processes) >= PROCESSES_MAX:
+                reason = f"this node already runs {PROCESSES_MAX} plugin processes; remove unused mounts or connections"
+                raise PluginUnavailable(binary.name, reason)
             process: PluginProcess = module.PluginProcess(binary, self._remove_process)
             process.spawn(executable.fileno(), self.settings.tmpdir)
         usage = self._processes[process] = _Usage(term)

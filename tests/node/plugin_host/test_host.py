@@ -106,6 +106,18 @@ async def test_process_is_shared_and_exits_with_its_last_instance(host, tmp_path
     await wait_until(lambda: not list_plugin_processes(tmp_path))
 
 
+async def test_process_limit_rejects_a_new_process_but_not_a_shared_one(host, tmp_path, monkeypatch):
+    monkeypatch.setattr("strongroom_node.plugin_host.host.PROCESSES_MAX", 1)
+    binary, other = install_fake_plugin(tmp_path), install_script(tmp_path, "#!/bin/sh\nexit 7\n", "other")
+    await host.open(binary, "first")
+    with pytest.raises(PluginUnavailable, match="already runs 1 plugin processes"):
+        await host.open(other, "other")
+    assert (await host.open(binary, "second")).is_alive
+    await host.reload(lambda _: True)
+    with pytest.raises(PluginUnavailable, match="status 7"):
+        await host.open(other, "other")
+
+
 async def test_reload_also_ends_a_plugin_that_is_starting(host, tmp_path):
     opening = asyncio.create_task(host.open(install_fake_plugin(tmp_path), "mount"))
     await asyncio.sleep(0)
