@@ -76,6 +76,12 @@ def test_a_plugin_is_reloaded_by_type(strongroom, vault: FakeVault):
     assert strongroom("plugin", "reload", "-type=secret", "-mounts=kv").err == "Cannot specify -type with -mounts\n"
 
 
+def test_plugin_registration_names_its_type_only_in_the_path(strongroom, vault: FakeVault):
+    strongroom("plugin", "register", "-sha256=ab", "secret", "x")
+    assert vault.asked[0].path == "sys/plugins/catalog/secret/x"
+    assert vault.asked[0].json == {"command": "x", "sha256": "ab"}
+
+
 def test_container_settings_of_a_plugin_are_sent(strongroom, vault: FakeVault):
     strongroom("plugin", "register", "-oci_image=image", "-runtime=runsc", "-download", "secret", "x")
     assert vault.asked[0].json.items() >= {"oci_image": "image", "runtime": "runsc", "download": True}.items()

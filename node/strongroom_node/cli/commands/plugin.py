@@ -21,7 +21,7 @@ INFO_KEYS: Final = (
     "sha256",
     "version",
 )
-TYPES: Final = {"auth": 1, "database": 2, "secret": 3}
+TYPES: Final = ("auth", "database", "secret")
 
 
 def _parse_plugin_type(context: Context) -> str:
@@ -70,7 +70,6 @@ def _show_plugin(context: Context) -> int:
 def _register_plugin(context: Context) -> int:
     flags, kind, name = context.flags, _parse_plugin_type(context), context.arguments[1].strip()
     body: dict[str, Any] = {
-        "type": TYPES[kind],
         "command": flags.get_string("command") or name,
         "sha256": flags.get_string("sha256"),
     }
@@ -191,7 +190,7 @@ RELOAD: Final = Command(
         Flag("mounts", "A mount's path. May be repeated.", kind="strings"),
         Flag("plugin", "The plugin's name."),
         Flag("scope", '"global" for every node of the cluster.', choices=("global",)),
-        Flag("type", "The type of the plugin that -plugin names; all types if omitted.", choices=tuple(TYPES)),
+        Flag("type", "The type of the plugin that -plugin names; all types if omitted.", choices=TYPES),
     ),
 )
 RELOAD_STATUS: Final = Command(
