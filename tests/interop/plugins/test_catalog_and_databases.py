@@ -98,6 +98,25 @@ def test_catalog_has_versions_and_pins(server, tmp_path):
     assert server.get(pin) is server.get(f"{entry}?version=v1.9.0") is None
 
 
+def test_pin_is_deleted_although_the_version_of_a_connection_is_deregistered(server, tmp_path):
+    register(server, "unpinned", version="1")
+    database = FileDatabase(server, tmp_path, "unpinned")
+    server.post(f"{database.mount}/roles/web", db_name="one")
+    register(server, "unpinned", version="2")
+    server.post("sys/plugins/pins/database/unpinned", version="2")
+    server.delete("sys/plugins/catalog/database/unpinned?version=v1.0.0")
+    server.get(f"{database.mount}/creds/web")
+    response = server.call("DELETE", "sys/plugins/pins/database/unpinned")
+    if server.product == "strongroom":
+        assert f'"v1.0.0" of {database.mount}/config/one cannot run' in response["warnings"][0]
+    assert server.get(f"{database.mount}/creds/web")["username"] in database.users
+
+
+def test_reload_of_an_unknown_plugin_succeeds_with_a_warning(server):
+    for path, body in [("backend", {"plugin": "mistyped"}), ("database/mistyped", {})]:
+        assert server.call("POST", f"sys/plugins/reload/{path}", body)["warnings"] == ["no plugins were reloaded"]
+
+
 def test_user_is_created_renewed_and_revoked(server, database):
     mount, statements = database.mount, ['{"roles": ["a;b"]}', "it's opaque; {{other}}"]
     assert server.get(f"{mount}/config/one")["connection_details"] == {

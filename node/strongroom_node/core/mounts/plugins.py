@@ -1,6 +1,6 @@
 """The mountable types: built-in ones, those of installed packages, and external plugins."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from importlib.metadata import EntryPoint
 
 from strongroom_node.auth import registry as auth_registry
@@ -70,9 +70,13 @@ class PluginCatalog:
         if mount.is_external:
             await self.external.inspect(self.find_binary(mount))
 
-    async def restart_external(self, kind: str, name: str) -> None:
-        """Close all instances of an external plugin, in every namespace. Each is started again on its next use."""
-        await self.external.host.reload(lambda instance: (instance.binary.kind, instance.binary.name) == (kind, name))
+    async def restart_external(self, kind: str, name: str, *, except_accessors: Container[str] = ()) -> int:
+        """Close an external plugin's instances in every namespace, and return their number. Each restarts on use."""
+        return await self.external.host.reload(
+            lambda instance: (
+                (instance.binary.kind, instance.binary.name) == (kind, name) and instance.owner not in except_accessors
+            )
+        )
 
     def find_type(self, name: str, *, is_auth: bool) -> EngineType:
         """Return the built-in or installed type with this name. Raises BadRequest with Vault's message."""

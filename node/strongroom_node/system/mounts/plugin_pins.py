@@ -1,20 +1,23 @@
 """`sys/plugins/pins`: the version of a plugin that all its mounts and connections run."""
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.core.mounts.external import KINDS, Registration, normalize_version
+from strongroom_node.core.mounts.external import KINDS, ExternalCatalog, Registration, normalize_version
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.system.mounts.plugin_users import list_plugin_users
 from strongroom_node.system.mounts.plugins import PLUGIN_FIELDS, parse_plugin_type
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
+
+WARNING_PATHS_MAX: Final = 10
+"""The mounts and connections that one warning names."""
 
 
 async def list_pins(engine: "SystemEngine", _request: Request) -> Response:
@@ -52,27 +55,55 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
             )
         return replace(before, pinned_version=version)
 
-    return await _change_pin(engine, kind, name, pin)
+    plugins = engine.components.plugins
+    before = plugins.external.get(kind, name) or Registration()
+    if pin(before) != before:
+        # A version that does not start would stop every mount at once.
+        await plugins.external.inspect(before.versions[version].to_binary(kind, name, version))
+        await plugins.external.update(kind, name, pin)
+        await plugins.restart_external(kind, name)
+    return Response()
 
 
 async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
-    """Remove a pin, so that each mount and connection runs its own `plugin_version` again."""
-    kind = parse_plugin_type(request)
-    return await _change_pin(engine, kind, request.get("name"), lambda before: replace(before, pinned_version=""))
+    """Remove a pin, so that each mount and connection runs its own `plugin_version` again.
 
-
-async def _change_pin(
-    engine: "SystemEngine", kind: str, name: str, change: Callable[[Registration], Registration]
-) -> Response:
-    """Store a changed pin and restart the plugin, so that mounts run the version that they report."""
+    As in Vault, this succeeds even if such a version cannot run. Its mounts get a warning and keep their processes.
+    """
     plugins = engine.components.plugins
-    before = plugins.external.get(kind, name) or Registration()
-    if (after := change(before)) != before:
-        if version := after.pinned_version:  # a version that does not start would stop every mount at once
-            await plugins.external.inspect(after.versions[version].to_binary(kind, name, version))
-        await plugins.external.update(kind, name, change)
-        await plugins.restart_external(kind, name)
-    return Response()
+    kind = parse_plugin_type(request)
+    name = request.get("name")
+    registration = plugins.external.get(kind, name)
+    if registration is None or not registration.pinned_version:
+        return Response()
+    users = await list_plugin_users(engine, kind, name, registration.allowed_namespaces)
+    response = Response()
+    stranded_accessors: set[str] = set()
+    for version in sorted(users.keys() - {registration.pinned_version}):
+        if reason := await _diagnose_version(plugins.external, registration, kind, name, version):
+            stranded_accessors.update(user.accessor for user in users[version])
+            paths = [user.path for user in users[version]]
+            listed = ", ".join(paths[:WARNING_PATHS_MAX]) + (" and others" if len(paths) > WARNING_PATHS_MAX else "")
+            response.warn(
+                f'plugin_version "{version}" of {listed} cannot run: {reason}. '
+                "Their next start will fail: change their plugin_version, or pin a version again"
+            )
+    await plugins.external.update(kind, name, lambda before: replace(before, pinned_version=""))
+    await plugins.restart_external(kind, name, except_accessors=stranded_accessors)
+    return response
+
+
+async def _diagnose_version(
+    catalog: ExternalCatalog, registration: Registration, kind: str, name: str, version: str
+) -> str:
+    """Return why a version cannot run, or "" if it starts."""
+    if version not in registration.versions:
+        return "it is not in the catalog"
+    try:
+        await catalog.inspect(registration.versions[version].to_binary(kind, name, version))
+    except BadRequest as error:
+        return "; ".join(error.messages)
+    return ""
 
 
 PATHS = (

@@ -23,14 +23,21 @@ def _uses_plugin(mount: Mount, kind: str, name: str) -> bool:
     return mount.plugin_kind == kind and name in {mount.type, mount.legacy_type}
 
 
-async def _reload_by_name(components: Components, kinds: Iterable[str], name: str) -> None:
-    """Restart an external plugin in all namespaces, and recreate the root namespace's engines that use the name."""
+async def _reload_by_name(components: Components, kinds: Iterable[str], name: str) -> list[str]:
+    """Restart an external plugin in all namespaces, and recreate the root namespace's engines that use the name.
+
+    Return Vault's warning for an unknown name. A plugin that is only idle gets none, because it starts on use.
+    """
+    is_known = False
     for kind in kinds:
-        await components.plugins.restart_external(kind, name)
+        instance_count = await components.plugins.restart_external(kind, name)
+        paths: list[str] = []
         if kind != "database" or components.plugins.has_builtin(kind, name):
-            components.router.close_engines(
-                [path for path, mount in components.mounts.all().items() if _uses_plugin(mount, kind, name)]
-            )
+            paths = [path for path, mount in components.mounts.all().items() if _uses_plugin(mount, kind, name)]
+            components.router.close_engines(paths)
+        if instance_count or paths or name in components.plugins.list_names(kind):
+            is_known = True
+    return [] if is_known else ["no plugins were reloaded"]
 
 
 async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
@@ -48,19 +55,14 @@ async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
         accessors = {mount.accessor for mount in mounts}
         await components.plugins.external.host.reload(lambda instance: instance.owner in accessors)
         components.router.close_engines([mount.path for mount in mounts])
-    if request.get("plugin"):
-        await _reload_by_name(components, KINDS, request.get("plugin"))
-    return Response(data={"reload_id": request.id})
+    warnings = await _reload_by_name(components, KINDS, request.get("plugin")) if request.get("plugin") else []
+    return Response(data={"reload_id": request.id}, warnings=warnings)
 
 
 async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
     """Reload one plugin, and warn if there is no such plugin."""
-    kind = parse_plugin_type(request)
-    await _reload_by_name(engine.components, [kind], request.get("name"))
-    response = Response(data={"reload_id": request.id})
-    if request.get("name") not in engine.components.plugins.list_names(kind):
-        response.warn("no plugins were reloaded")
-    return response
+    warnings = await _reload_by_name(engine.components, [parse_plugin_type(request)], request.get("name"))
+    return Response(data={"reload_id": request.id}, warnings=warnings)
 
 
 _SCOPE = Text("Every reload is global, because only the active node runs plugins.")

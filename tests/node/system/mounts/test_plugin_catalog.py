@@ -1,12 +1,14 @@
 """Registering external plugins, and which of them a mount gets. No process is started."""
 
+from types import SimpleNamespace
+
 import pytest
 from support.harness.node import running_node
 
 from strongroom_node.core.development import register_development_plugins
 from strongroom_node.core.mounts.external import rank_version
 from strongroom_node.engines.kv.catalog import is_kv_mount
-from strongroom_node.plugin_host.binary import HostSettings
+from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
 from strongroom_node.plugin_host.errors import PluginUnavailable
 from strongroom_node.plugin_host.host import PluginDescription
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RootNamespaceOnly, SystemUnreachable
@@ -23,8 +25,10 @@ async def node(tmp_path, monkeypatch):
             raise PluginUnavailable(binary.name, "it exited")
         return PluginDescription("secret", "".join(binary.args))
 
-    async def reload(_select):
+    async def reload(select):
         node.restart_count += 1
+        node.is_restarted = select
+        return 0
 
     (tmp_path / "shop").touch(0o700)
     async with running_node(plugin_settings=HostSettings(str(tmp_path))) as node:
@@ -95,6 +99,26 @@ async def test_mount_gets_the_latest_version_until_it_is_tuned_or_pinned(node):
     assert "pinned version" in str(await node.expect_error("delete", f"{CATALOG}/shop", version="1.10"))
     await node.request("delete", "sys/plugins/pins/secret/shop")
     assert await read_versions(node, "sys/mounts/a") == ("v1.9.0", "v1.9.0")
+
+
+async def test_unpinning_warns_of_mounts_whose_own_version_cannot_run_and_keeps_their_processes(node):
+    await node.request("update", "sys/namespaces/team")
+    for version, path in [("1", "team/sys/mounts/a"), ("2", "sys/mounts/b"), ("3", "sys/mounts/c"), ("4", "")]:
+        await node.request("update", f"{CATALOG}/shop", **ENTRY, version=version, allowed_namespaces="team")
+        if path:
+            await node.request("update", path, type="shop")
+    await node.request("update", "sys/plugins/pins/secret/shop", version="4")
+    await node.request("delete", f"{CATALOG}/shop", version="1")
+    await node.request("update", f"{CATALOG}/shop", **ENTRY, version="2", args=["broken"])
+
+    missing, broken = (await node.request("delete", "sys/plugins/pins/secret/shop")).warnings
+    assert '"v1.0.0" of team/a/ cannot run: it is not in the catalog' in missing
+    assert '"v2.0.0" of b/ cannot run: plugin "shop" is unavailable: it exited' in broken
+    assert (await node.request("read", "sys/plugins/pins")).data["pinned_versions"] == []
+    binary = PluginBinary("shop", "secret", **ENTRY)
+    for path, is_restarted in [("team/sys/mounts/a", False), ("sys/mounts/b", False), ("sys/mounts/c", True)]:
+        instance = SimpleNamespace(binary=binary, owner=(await node.request("read", path)).data["accessor"])
+        assert node.is_restarted(instance) == is_restarted
 
 
 async def test_version_that_does_not_start_cannot_be_pinned(node):

@@ -14,6 +14,12 @@ async def test_reload_rejects_an_unknown_mount():
             assert (await node.request("update", "sys/plugins/reload/backend", mounts=mounts)).data["reload_id"]
 
 
+async def test_reload_warns_of_an_unknown_plugin():
+    async with running_node() as node:
+        for name, warnings in [("kvv", ["no plugins were reloaded"]), ("kv", []), ("userpass", [])]:
+            assert (await node.request("update", "sys/plugins/reload/backend", plugin=name)).warnings == warnings
+
+
 async def test_the_catalog_lists_the_database_plugins():
     async with running_node() as node:
         names = (await node.request("list", "sys/plugins/catalog/database")).data["keys"]
