@@ -38,7 +38,8 @@ class PluginBinary:
 def open_verified(settings: HostSettings, binary: PluginBinary) -> int:
     """Return a descriptor of the verified executable, which the caller closes. Blocks. Raises PluginUnavailable.
 
-    Executing the descriptor, and not the path, makes it useless to replace the file after the check.
+    Executing the descriptor, and not the path, makes it useless to replace the file after the check. Only the file's
+    permissions prevent a write to it in between.
     """
     if not settings.directory:
         raise PluginUnavailable(binary.name, "plugin_directory is not configured on this node")
