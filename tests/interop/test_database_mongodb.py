@@ -9,6 +9,7 @@ import trustme
 from cryptography import x509
 from support.harness.hold import try_everything_on_hold
 from support.harness.node import running_node
+from support.harness.polling import wait_until
 from support.servers.databases.mongodb import PASSWORD, running_mongodb
 
 from strongroom_node.engines.database.plugins import mongodb_session
@@ -71,6 +72,20 @@ async def test_user_is_dropped_from_its_own_database_after_its_role_has_changed(
     assert mongodb.can_read(*await issue(node))
     await node.request("update", REVOKE_ALL, sync=True)
     assert mongodb.list_users() == before
+
+
+async def test_deleting_a_namespace_drops_only_its_users(node, mongodb, connection):
+    await issue(node)
+    before = mongodb.list_users()
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "team/sys/mounts/database", type="database")
+    await node.request("update", "team/database/config/mongo", "root", connection)
+    statement = json.dumps({"db": "shop", "roles": [{"role": "read"}]})
+    await node.request("update", "team/database/roles/app", db_name="mongo", creation_statements=statement)
+    data = (await node.request("read", "team/database/creds/app")).data
+    assert mongodb.can_read(data["username"], data["password"], "shop")
+    await node.request("delete", "sys/namespaces/team")
+    await wait_until(lambda: mongodb.list_users() == before)
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A Go plugin in a namespace of three nodes with TLS, through crashes, failovers, sealing and a restore."""
+"""Go plugins in a namespace of three nodes with TLS, through crashes, failovers, sealing and a restore."""
 
 import http.client
 import itertools
@@ -51,12 +51,15 @@ class PluginCluster(TLSCluster):
         self.eventually(send, f"{method} {path} succeeds")
         return replies[-1]
 
-    def mount_plugin(self, name, binary):
+    def register_plugin(self, kind, name, binary):
         for node in self:
             fields = install_plugin(node.folder / "plugins", binary)
         self.root(
-            self.leader(), "POST", f"sys/plugins/catalog/secret/{name}", fields | {"allowed_namespaces": ["team"]}
+            self.leader(), "POST", f"sys/plugins/catalog/{kind}/{name}", fields | {"allowed_namespaces": ["team"]}
         )
+
+    def mount_plugin(self, name, binary):
+        self.register_plugin("secret", name, binary)
         self.call("POST", f"sys/mounts/{name}", type=name)
 
     def list_processes(self, node):
@@ -147,6 +150,46 @@ def test_sealing_the_leader_loses_no_data_and_leaves_no_plugin_process(cluster):
         cluster.stop(leader)
         cluster.start(leader)
         cluster.unseal(leader)
+
+
+def test_database_plugin_keeps_its_leases_when_it_or_the_leader_is_killed(cluster, tmp_path):
+    file, leases = tmp_path / "users.json", {}
+    file.write_text(json.dumps({"root": {"password": "initial"}}))
+    cluster.register_plugin("database", "file", build_plugin("database"))
+    cluster.call("POST", "sys/mounts/database", type="database")
+    settings = {"plugin_name": "file", "file": str(file), "username": "root", "password": "initial"}
+    cluster.call("POST", "database/config/one", allowed_roles="*", **settings)
+    cluster.call("POST", "database/rotate-root/one")
+    cluster.call("POST", "database/roles/web", db_name="one", renew_statements="renew", default_ttl="1h")
+
+    def create_user():
+        """Return the ID of the process that created the user, which must belong to the leader."""
+        lease = cluster.call("GET", "database/creds/web")
+        leases[lease.data["username"]] = lease.body["lease_id"]
+        user = json.loads(file.read_text())[lease.data["username"]]
+        assert user["password"] == lease.data["password"]
+        assert user["process_id"] in cluster.list_processes(cluster.leader())
+        cluster.wait_for_no_process(*cluster.standbys())
+        return user["process_id"]
+
+    pids = [create_user()]
+    os.kill(pids[0], signal.SIGKILL)
+    pids.append(create_user())
+    leader = cluster.leader()
+    cluster.kill(leader)
+    cluster.wait_for_no_process(leader)
+    cluster.start(leader)
+    cluster.unseal(leader)
+    pids.append(create_user())
+    assert len(set(pids)) == len(leases) == 3
+
+    for username, lease_id in leases.items():
+        cluster.call("POST", "sys/leases/renew", lease_id=lease_id)
+        assert json.loads(file.read_text())[username]["statements"] == ["renew"]
+        cluster.call("POST", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert json.loads(file.read_text()).keys() == {"root"}
+    cluster.call("DELETE", "sys/mounts/database")
+    cluster.wait(lambda: not any(set(pids) & set(cluster.list_processes(node)) for node in cluster), "it has ended")
 
 
 def test_restore_replaces_the_plugin_and_its_state(cluster):

@@ -1,6 +1,7 @@
 """The MongoDB plugin's settings and statements. `tests/interop/test_database_mongodb.py` has a real server."""
 
 import base64
+from urllib.parse import quote
 
 import pytest
 from support.harness.node import running_node
@@ -104,6 +105,25 @@ def test_role_without_a_database_belongs_to_the_users_database():
 async def test_password_is_percent_decoded_as_in_vault(node):
     await node.request("update", "database/config/mongo", "root", CONNECTION)
     assert (await node.request("read", "database/root-creds/mongo")).data["password"] == "p@ss"
+
+
+async def test_tenant_cannot_use_the_nodes_sockets_files_or_identity(node, tmp_path):
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "team/sys/mounts/database", type="database")
+    path = "team/database/config/mongo"
+    await node.request("update", path, "root", CONNECTION)
+    for address in [
+        quote(f"{tmp_path}/mongodb.sock", safe=""),
+        f"db.test/?tlsCertificateKeyFile={tmp_path}/key.pem",
+        f"db.test/?tlsCAFile={tmp_path}/ca.pem",
+        "db.test/?authMechanism=MONGODB-AWS",
+        "db.test/?authMechanism=MONGODB-OIDC",
+        "db.test/?authMechanism=GSSAPI",
+    ]:
+        fields = CONNECTION | {"connection_url": "mongodb://{{username}}:{{password}}@" + address}
+        assert isinstance(await node.expect_error("update", path, "root", fields), BadRequest)
+    details = (await node.request("read", path)).data["connection_details"]
+    assert details["connection_url"] == CONNECTION["connection_url"]
 
 
 async def test_invalid_write_concern_is_rejected(node):

@@ -4,6 +4,7 @@ import pytest
 from support.fakes.nomad import FakeNomad
 from support.fakes.vault import running_fake
 from support.harness.hold import try_everything_on_hold
+from support.harness.polling import wait_until
 from support.samples.certificates import Authority
 from support.servers.nomad import Nomad
 from support.suites.nomad_suite import REVOKE_ALL, NomadSuite, configure
@@ -49,6 +50,32 @@ class TestFakeNomad(NomadSuite):
         assert rejected == {("config/access", "update"), ("creds/app", "read")}
         await configure(node, address=fake.address, token="management")
         assert fake.paths() == []
+
+    async def test_namespace_uses_only_its_own_token_and_its_deletion_revokes_its_leases(
+        self, node, fake, monkeypatch, tmp_path
+    ):
+        nomad = Nomad(fake.address).bootstrap()
+        monkeypatch.setenv("NOMAD_ADDR", nomad.address)
+        monkeypatch.setenv("NOMAD_TOKEN", nomad.token)
+        await configure(node, **nomad.access)
+        await node.request("read", "nomad/creds/app")
+        before = nomad.list_accessors()
+        await node.request("update", "sys/namespaces/team")
+        await node.request("update", "team/sys/mounts/nomad", type="nomad")
+        await node.request("update", "team/nomad/role/app", policies="readers")
+        assert "not configured" in str(await node.expect_error("read", "team/nomad/creds/app"))
+        for fields, message in [
+            ({"token": "t"}, "address must be"),
+            ({"address": f"unix://{tmp_path}/nomad.sock", "token": "t"}, "address must be"),
+            ({"address": nomad.address}, "Token not provided"),
+        ]:
+            assert message in str(await node.expect_error("update", "team/nomad/config/access", "root", fields))
+
+        await node.request("update", "team/nomad/config/access", "root", nomad.access)
+        accessor_id = (await node.request("read", "team/nomad/creds/app")).data["accessor_id"]
+        assert nomad.list_accessors() == before | {accessor_id}
+        await node.request("delete", "sys/namespaces/team")
+        await wait_until(lambda: nomad.list_accessors() == before)
 
     async def test_invalid_settings_are_rejected(self, node, fake):
         access = {"address": fake.address, "token": "t"}
