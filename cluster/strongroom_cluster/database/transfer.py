@@ -10,11 +10,13 @@ from typing import Final
 
 from strongroom_cluster.database.decision import LEASE_SECONDS
 from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
 
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 """Longer than the lease of a node that has vanished without stepping down."""
 
+_RETRY_INTERVAL_SECONDS: Final = 0.05
 _IN_USE_MESSAGE: Final = "the tables are in use: drop them, or choose other names with `table`"
 _FIRST_DATA_KEY: Final = b"\x01"  # all internal keys sort before this one
 
@@ -24,8 +26,20 @@ async def import_state_into_database(settings: DatabaseSettings, state: Exported
     async with hold_leadership(settings) as store:
         if store.backend.create_seeker()(_FIRST_DATA_KEY) or state.log_index <= store.applied_index:
             raise TransferRejected(_IN_USE_MESSAGE)
-        await store.log.upgrade_format([settings.node_id])  # an older version may misread the state
+        await _upgrade_format(store, settings.node_id)  # an older version may misread the state
         await store.import_state(state.records(), state.log_index, state.term)
+
+
+async def _upgrade_format(store: DatabaseStore, node_id: str) -> None:
+    """Raise the tables' format. A closed session blocks this until the server has noticed. Raises TransferRejected."""
+    deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
+    while True:
+        await store.log.upgrade_format([node_id])
+        if store.barrier.is_format_readable(LATEST_FORMAT):
+            return
+        if asyncio.get_running_loop().time() > deadline:
+            raise TransferRejected("a node of an older version is connected to this database: stop it first")
+        await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
 
 
 async def require_empty_database(settings: DatabaseSettings) -> None:

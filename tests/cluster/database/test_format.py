@@ -8,11 +8,11 @@ from cluster.database.conftest import DatabaseHarness
 from support.harness.polling import wait_until
 from support.servers.databases.standby import create_database
 
-from strongroom_cluster.database import connector
+from strongroom_cluster.database import connector, transfer
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, require_empty_database
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.transfer import ExportedState
+from strongroom_cluster.transfer import ExportedState, TransferRejected
 from strongroom_storage.errors import StoreCorrupt
 
 
@@ -65,3 +65,12 @@ async def test_import_raises_the_format_of_tables_that_an_older_version_created(
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT - 1)
     with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT}"):
         await isolated_harness.start("old")
+
+
+async def test_import_is_rejected_while_an_older_node_is_connected(isolated_harness: DatabaseHarness, monkeypatch):
+    await isolated_harness.start("old", campaigns=False)
+    monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
+    monkeypatch.setattr(transfer, "LATEST_FORMAT", LATEST_FORMAT + 1)
+    settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
+    with pytest.raises(TransferRejected, match="older version is connected"):
+        await import_state_into_database(settings, ExportedState(SimpleNamespace(items=tuple), 1000, 1))
