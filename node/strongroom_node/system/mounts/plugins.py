@@ -21,7 +21,7 @@ from strongroom_node.sdk.errors import BadRequest, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, StringList, Text, Unsupported
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 
 if TYPE_CHECKING:
@@ -170,6 +170,14 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
     return Response(warnings=[warning]) if warning else None
 
 
+async def change_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+    """Register or deregister a plugin. With one handler, OpenAPI lists the fields as parameters of the deletion too."""
+    if request.operation is Operation.DELETE:
+        await deregister_plugin(engine, request)
+        return None
+    return await register_plugin(engine, request)
+
+
 async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
     """Remove one version of an external plugin. Its mounts keep their data and leases."""
     _require_root_namespace(engine)
@@ -218,8 +226,8 @@ PATHS = (
         },
         read=read_plugin,
         in_namespaces=True,
-        update=register_plugin,
-        delete=deregister_plugin,
+        update=change_plugin,
+        delete=change_plugin,
         sudo=True,
         help="Read, register or deregister a plugin.",
     ),
