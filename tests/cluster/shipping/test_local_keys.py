@@ -19,6 +19,7 @@ LOCAL = {
 }
 SHARED = {
     *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),
+    *("plugins/", "takeover/", "takeover/lockouts/"),
     *("config/audited-headers", "config/cors", "config/ui-headers", "config/versions"),
 }
 NEVER_STORED = {"shamir-kek"}

@@ -31,6 +31,14 @@ main()
 """
 
 
+@pytest.fixture(autouse=True)
+def _handle_sigint():
+    """A shell starts its background jobs with SIGINT ignored, and the command keeps that setting."""
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, previous)
+
+
 def interrupt_writing(patch, number):
     def show_count(_self, phase, *_counts):
         if phase == "Writing":  # before the storage is opened; the command stops at the first record
