@@ -134,7 +134,7 @@ def break_seal(installation):
         (advertise_wildcard_address, "warning", "address", "no address that anybody can call", "Set api_addr"),
         (use_missing_log_directory, "failure", "log", "nowhere does not exist", "install -d"),
         (join_unreachable_member, "warning", "member", "Connection refused", "Start that node"),
-        (break_seal, "failure", "seal", '"transit" does not work', "key service"),
+        (break_seal, "failure", "seal", '"transit" does not work', "its KMS"),
     ],
 )
 def test_injected_fault_is_reported_with_its_remedy(installation, inject_fault, status, about, text, repair):
