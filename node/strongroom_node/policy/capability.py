@@ -15,6 +15,7 @@ PATCH: Final = 128
 SCAN: Final = 256
 SUBSCRIBE: Final = 512
 RECOVER: Final = 1024
+ALL: Final = CREATE | READ | UPDATE | DELETE | LIST | SUDO | PATCH | SCAN | SUBSCRIBE | RECOVER
 
 BITS: Final = {
     "deny": DENY,

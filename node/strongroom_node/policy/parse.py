@@ -4,11 +4,13 @@ import base64
 import binascii
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from strongroom_node import hcl
 from strongroom_node.policy import capability
+from strongroom_node.policy.conditions import ConditionInvalid, parse_control_group, parse_names
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.errors import format_multierror
@@ -16,11 +18,8 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
 UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
-"""Restrictions that are not implemented. A rule with one becomes a deny rule.
-
-Vault applies them to all rules with the same pattern. If the rule were merely dropped, such a rule from another policy,
-or a broader pattern, would grant the access without the restriction.
-"""
+"""Conditions that are not implemented. A rule with one becomes a deny rule."""
+_CONDITION_KEYS: Final = frozenset({"control_group", "mfa_methods", "subscribe_event_types"})
 _COMMON_KEYS: Final = frozenset({"capabilities"})
 """The only key of most rules, which lets the parser skip parameters, TTLs and limits."""
 _PATH_KEYS: Final = frozenset(
@@ -35,8 +34,7 @@ _PATH_KEYS: Final = frozenset(
         "max_wrapping_ttl",
         "pagination_limit",
         "expiration",
-        "subscribe_event_types",  # restricts event subscriptions, which are not supported
-        *UNENFORCED_KEYS,
+        *_CONDITION_KEYS,
     }
 )
 
@@ -66,13 +64,9 @@ def parse_policy(name: str, text: str) -> Policy:
         tree = hcl.parse(text)
         _check_keys(tree, _TOP_KEYS)
         _parse_string(tree.find("name"), "name")
-        rules = tuple(_parse_rule(path, body, line) for path, body, line in _iter_path_blocks(tree))
-        warnings = tuple(
-            f"path {_quote_string(rule.path)}: {rule.unenforced} is not supported, so this rule denies all access"
-            for rule in rules
-            if rule.unenforced
-        )
-        return Policy(name, rules, text, warnings)
+        warnings: list[str] = []
+        rules = tuple(_parse_rule(path, body, line, warnings) for path, body, line in _iter_path_blocks(tree))
+        return Policy(name, rules, text, tuple(warnings))
     except hcl.HCLError as error:
         raise PolicyInvalid(f"{error}{error.hint}") from None
     except _ParseError as error:
@@ -105,7 +99,7 @@ def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectVa
         yield block.labels[0] if block.labels else "path", block.body, block.position.line
 
 
-def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int) -> PathRule:
+def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[str]) -> PathRule:
     names = {item.name for item in body.items}
     try:
         check_template(raw_path)
@@ -138,10 +132,36 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int) -> PathRule:
         raise _ParseError(f"path {_quote_string(raw_path)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
         raise _ParseError("max_wrapping_ttl cannot be less than min_wrapping_ttl")
+    return rule if names.isdisjoint(_CONDITION_KEYS) else _add_conditions(rule, body, warnings)
+
+
+def _add_conditions(rule: PathRule, body: hcl.ObjectValue, warnings: list[str]) -> PathRule:
+    """Return the rule with its conditions. One that cannot be understood fails closed and adds a warning."""
+    try:
+        rule = replace(rule, subscribe_event_types=parse_names(body, "subscribe_event_types"))
+    except ConditionInvalid as error:
+        warnings.append(f"path {_quote_string(rule.path)}: {error}, so this rule permits no events")
+    try:
+        rule = replace(rule, mfa_methods=parse_names(body, "mfa_methods"))
+    except ConditionInvalid as error:
+        return _deny_rule(rule, str(error), warnings)
+    try:
+        rule = replace(rule, control_group=parse_control_group(body))
+    except ConditionInvalid as error:
+        return _deny_rule(rule, f"control_group is invalid ({error})", warnings)
     for key in UNENFORCED_KEYS:
-        if not all(hcl.is_empty(item.value) for item in body.named(key)):
-            return PathRule(path, capability.DENY, expires=rule.expires, line=line, unenforced=key)
+        if getattr(rule, key):
+            return _deny_rule(rule, f"{key} is not supported", warnings)
     return rule
+
+
+def _deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> PathRule:
+    """Turn a rule whose condition cannot be enforced into a deny rule.
+
+    If the rule were merely dropped, another policy or a broader pattern would grant the access without the condition.
+    """
+    warnings.append(f"path {_quote_string(rule.path)}: {reason}, so this rule denies all access")
+    return PathRule(rule.path, capability.DENY, expires=rule.expires, line=rule.line, unenforced=reason)
 
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:

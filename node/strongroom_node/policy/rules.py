@@ -13,6 +13,31 @@ ResolvedRule: TypeAlias = tuple[str, str, "PathRule"]
 
 
 @dataclass(frozen=True, slots=True)
+class Factor:
+    """One `factor` of a control group: how many members of which identity groups must approve a request."""
+
+    name: str
+    approvals: int
+    """At least 1."""
+    group_names: tuple[str, ...]
+    group_ids: tuple[str, ...]
+    """A member of any group in `group_names` or `group_ids` may approve. At least one of the two is set."""
+    controlled_capabilities: int
+    """The capability bits to which the factor applies; all of them if the policy names none."""
+    self_authorization: bool = False
+    """Whether the requester's own approval counts."""
+
+
+@dataclass(frozen=True, slots=True)
+class ControlGroup:
+    """The approvals that a rule requires. Every factor that controls the operation must be satisfied."""
+
+    factors: tuple[Factor, ...]
+    ttl: float = 0.0
+    """Seconds for which a request waits for approval; 0 if not set."""
+
+
+@dataclass(frozen=True, slots=True)
 class PathRule:
     """One `path "..." { }` block. Durations are in seconds, and 0 if not set."""
 
@@ -30,7 +55,12 @@ class PathRule:
     line: int = field(default=0, compare=False)
     """The line of the policy on which the block starts."""
     unenforced: str = ""
-    """The key of an unsupported restriction, such as `control_group`, that has turned the block into a deny rule."""
+    """Why a condition of the block, such as `control_group`, cannot be enforced, which makes it a deny rule."""
+    control_group: ControlGroup | None = None
+    mfa_methods: tuple[str, ...] = ()
+    """The names or IDs of the MFA methods that each request must pass."""
+    subscribe_event_types: tuple[str, ...] = ()
+    """The event types, possibly with `*`, to which the `subscribe` capability applies."""
 
     @property
     def is_templated(self) -> bool:

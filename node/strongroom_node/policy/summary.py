@@ -41,7 +41,7 @@ def summarize(explanation: Explanation) -> str:
         return f"Allowed by {source}."
     causes = ['the rule has "deny", which no other rule for the same pattern can override']
     if explanation.rules and all(rule.unenforced for _, _, rule in explanation.rules):
-        causes = [f"{explanation.rules[0][2].unenforced} is not supported, so the rule denies all access"]
+        causes = [f"{explanation.rules[0][2].unenforced}, so the rule denies all access"]
     elif reason is not Reason.EXPLICIT_DENY:
         missing = " and ".join(f'"{name}"' for name in _list_names(explanation.missing_capabilities))
         causes = [f"the rule lacks {missing}"] if missing else []

@@ -1,0 +1,139 @@
+"""Parser for the conditions of a path rule: `control_group`, `mfa_methods` and `subscribe_event_types`.
+
+Earlier releases stored policies without reading these keys. So an invalid value never makes a policy invalid: it raises
+ConditionInvalid, and the caller turns that into a warning and a rule that fails closed.
+"""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+from strongroom_node import hcl
+from strongroom_node.policy import capability
+from strongroom_node.policy.rules import ControlGroup, Factor
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+
+_SELF_AUTHORIZATION_KEYS: Final = ("self_auth_allowed", "self_authorization")
+"""The name in OpenBao's parser, and the name in its design document."""
+_GROUP_KEYS: Final = frozenset({"ttl", "factor", *_SELF_AUTHORIZATION_KEYS})
+_FACTOR_KEYS: Final = frozenset({"controlled_capabilities", "identity"})
+_IDENTITY_KEYS: Final = frozenset({"group_names", "group_ids", "approvals"})
+
+_CONTROLLED_BITS: Final = {
+    **{name: bit for name, bit in capability.BITS.items() if name != "deny"},
+    "write": capability.CREATE | capability.UPDATE | capability.PATCH,
+    "sudo": capability.ALL,  # no operation has this name, so it would otherwise control nothing
+}
+
+
+class ConditionInvalid(ValueError):
+    """The value of a condition cannot be understood."""
+
+
+def parse_names(body: hcl.ObjectValue, key: str) -> tuple[str, ...]:
+    """Return the distinct strings of every list called `key` in a path block. Raises ConditionInvalid."""
+    return _parse_strings(_read_value(body, key), key)
+
+
+def parse_control_group(body: hcl.ObjectValue) -> ControlGroup | None:
+    """Return the control group of a path block; several stanzas all apply. Raises ConditionInvalid."""
+    groups = [_parse_group(stanza) for stanza in _iter_objects(_read_value(body, "control_group"), "control_group")]
+    if not groups:
+        return None
+    factors = tuple(factor for group in groups for factor in group.factors)
+    return ControlGroup(factors, min((group.ttl for group in groups if group.ttl), default=0.0))
+
+
+def _read_value(body: hcl.ObjectValue, key: str) -> Any:
+    return hcl.to_plain(hcl.ObjectValue(body.named(key), body.offset, body.source)).get(key)
+
+
+def _parse_group(stanza: dict[str, Any]) -> ControlGroup:
+    _check_keys(stanza, _GROUP_KEYS)
+    flags = [_parse_boolean(stanza[key], key) for key in _SELF_AUTHORIZATION_KEYS if stanza.get(key) is not None]
+    factors = tuple(
+        replace(_parse_factor(name, factor), self_authorization=bool(flags) and all(flags))
+        for factors_by_name in _iter_objects(stanza.get("factor"), "factor")
+        for name, value in factors_by_name.items()
+        for factor in list(_iter_objects(value, "each factor")) or [{}]
+    )
+    if not factors:
+        raise ConditionInvalid("it needs at least one factor")
+    return ControlGroup(factors, _parse_ttl(stanza.get("ttl")))
+
+
+def _parse_factor(name: str, stanza: dict[str, Any]) -> Factor:
+    _check_keys(stanza, _FACTOR_KEYS)
+    identities = list(_iter_objects(stanza.get("identity"), "identity"))
+    if len(identities) != 1:
+        raise ConditionInvalid(f"factor {json.dumps(name)} needs exactly one identity block")
+    identity = identities[0]
+    _check_keys(identity, _IDENTITY_KEYS)
+    group_names = _parse_strings(identity.get("group_names"), "group_names")
+    group_ids = _parse_strings(identity.get("group_ids"), "group_ids")
+    if not group_names and not group_ids:
+        raise ConditionInvalid(f"factor {json.dumps(name)} needs group_names or group_ids")
+    bits = 0
+    for capability_name in _parse_strings(stanza.get("controlled_capabilities"), "controlled_capabilities"):
+        if capability_name not in _CONTROLLED_BITS:
+            raise ConditionInvalid(f"invalid controlled capability {json.dumps(capability_name)}")
+        bits |= _CONTROLLED_BITS[capability_name]
+    return Factor(name, _parse_approvals(identity.get("approvals")), group_names, group_ids, bits or capability.ALL)
+
+
+def _parse_approvals(value: Any) -> int:
+    text = str(value)
+    if not (text.isascii() and text.isdigit() and len(text) < 10 and int(text)):
+        raise ConditionInvalid("approvals must be a whole number of at least 1")
+    return int(text)
+
+
+def _parse_ttl(value: Any) -> float:
+    try:
+        seconds = 0.0 if value is None else parse_duration(str(value))
+    except DurationInvalid:
+        raise ConditionInvalid("ttl must be a duration") from None
+    if seconds < 0:
+        raise ConditionInvalid("ttl cannot be negative")
+    return seconds
+
+
+def _parse_boolean(value: Any, key: str) -> bool:
+    text = str(value).lower()
+    if text not in ("true", "false"):
+        raise ConditionInvalid(f"{key} must be true or false")
+    return text == "true"
+
+
+def _parse_strings(value: Any, key: str) -> tuple[str, ...]:
+    if value is None:
+        return ()
+    if isinstance(value, list):
+        items = list(_flatten(value))
+        if all(isinstance(item, str) and item for item in items):
+            return tuple(dict.fromkeys(items))
+    raise ConditionInvalid(f"{key} must be a list of names")
+
+
+def _iter_objects(value: Any, key: str) -> Iterator[dict[str, Any]]:
+    for item in _flatten(value):
+        if isinstance(item, dict):
+            yield item
+        elif item is not None:
+            raise ConditionInvalid(f"{key} must be a block")
+
+
+def _flatten(value: Any) -> Iterator[Any]:
+    """Yield the items of nested lists, which repeated keys and JSON's block notation produce."""
+    if isinstance(value, list):
+        for item in value:
+            yield from _flatten(item)
+    else:
+        yield value
+
+
+def _check_keys(stanza: dict[str, Any], valid_keys: frozenset[str]) -> None:
+    for key in stanza:
+        if key not in valid_keys:
+            raise ConditionInvalid(f"invalid key {json.dumps(key)}")
