@@ -107,6 +107,18 @@ def test_an_item_is_created_read_and_deleted(tab, api, kind):
     assert name not in api.send("LIST", f"{mount}/{folder}")[1].get("data", {}).get("keys", [])
 
 
+def test_a_clicked_checkbox_is_saved(tab, api):
+    mount = unique("ssh")
+    api.write(f"sys/mounts/{mount}", type="ssh")
+    tab.go(f"{mount}/roles/")
+    tab.page.locator("main").get_by_role("link", name="Create").first.click()
+    expect(tab.page.locator("main h1")).to_contain_text("Create")
+    fill_form(tab, {"role": "deploy", "key_type": "ca", "allow_host_certificates": True})
+    tab.click("Create")
+    tab.expect_status("Created deploy")
+    assert api.send("GET", f"{mount}/roles/deploy")[1]["data"]["allow_host_certificates"] is True
+
+
 def test_a_sync_destination_is_created_and_read_without_its_secret(tab, api):
     folder, name, main = "sys/sync/destinations/aws-sm", unique("shop"), tab.page.locator("main")
     tab.go(f"{folder}/")

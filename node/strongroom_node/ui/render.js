@@ -102,9 +102,14 @@ function setProperty(element, name, value) {
 	else element.setAttribute(name, value === true && !name.startsWith("aria-") ? "" : value);
 }
 
+// One choice fires `click`, `input` and `change`. A redraw between them would reset the control before `onchange` reads it.
+const precedesChange = ({ type, target }) =>
+	(type === "click" || type === "input") && target.matches('select, [type="checkbox"], [type="radio"]');
+
 function dispatch(event) {
 	if (event.type === "submit") event.preventDefault();
 	const result = rendered.get(event.currentTarget).props[`on${event.type}`]?.(event);
-	redraw();
+	if (precedesChange(event)) setTimeout(redraw);
+	else redraw();
 	if (result instanceof Promise) result.finally(redraw);
 }
