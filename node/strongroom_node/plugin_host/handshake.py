@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.version import VAULT_VERSION
@@ -110,7 +111,11 @@ def parse_handshake(line: bytes, binary: PluginBinary, environment: Mapping[str,
 
 def create_tls_context(credentials: Credentials, peer_certificate: bytes, *, is_server: bool) -> ssl.SSLContext:
     """Create a context that trusts only the plugin's certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context = (
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        if is_server
+        else create_client_context(Verification.FULL, has_own_cas=True)
+    )
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=peer_certificate)
     context.set_alpn_protocols(["h2"])
