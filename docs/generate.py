@@ -183,6 +183,8 @@ def build_configuration_page() -> Iterator[str]:
     yield from build_storage_sections()
     yield "## `seal`"
     yield "Each [seal](seals/README.md) has a page with its settings and environment variables."
+    yield "## `audit`"
+    yield "See [audit logging](../operations/audit-logging.md#declare-devices-in-the-configuration)."
     yield "## `telemetry`"
     yield format_settings(telemetry.TelemetryConfig, availability.TELEMETRY_PREFIXES)
     yield "## `user_lockout`"

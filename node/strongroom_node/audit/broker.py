@@ -195,7 +195,8 @@ class AuditBroker:
         except BarrierSealed:
             return {}
         if devices is not self._devices:
-            cached = self._builders
+            unchanged = (device.uuid for path, device in devices.items() if self._devices.get(path) == device)
+            cached = {uuid: self._builders[uuid] for uuid in unchanged}
             self._builders = {
                 device.uuid: cached.get(device.uuid) or _create_builder(device) for device in devices.values()
             }

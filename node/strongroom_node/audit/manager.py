@@ -15,13 +15,14 @@ from time import monotonic
 from typing import Any, Final
 
 import structlog
+from msgspec.structs import replace
 
 from strongroom_node.audit.anchors import AnchorStore, ReportedLink
 from strongroom_node.audit.broker import AuditBroker
+from strongroom_node.audit.declared import DeclaredDevices, DeviceDeclaration
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.devices.registry import create_sink
-from strongroom_node.audit.hashing import generate_salt
 from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
@@ -29,7 +30,7 @@ from strongroom_node.audit.table import AuditDevice, DeviceTable, require_free_p
 from strongroom_node.audit.writer import SpoolWriter
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.crypto.entropy import random_bytes, random_uuid
+from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("audit")
@@ -48,11 +49,24 @@ SendLinks = Callable[[list[ReportedLink]], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class DeviceRestrictions:
-    """Restrictions that the server configuration places on enabling audit devices."""
+    """The devices that the server configuration declares, and its restrictions on enabling others."""
 
     directories: AllowedDirectories = field(default_factory=AllowedDirectories)
     allows_devices: bool = True
     allows_prefix: bool = False
+    declared: tuple[DeviceDeclaration, ...] = ()
+
+    def resolve_device(self, device: AuditDevice) -> tuple[AuditDevice, AllowedDirectories]:
+        """Return a device as this node opens it, and the directories that its file may be in.
+
+        A node's own stanza names its destination. Without one, the stored device gets no more trust than one from the
+        API: otherwise a restored snapshot could direct writes to any file.
+        """
+        for declaration in self.declared:
+            if declaration.path == device.path:
+                options = dict(declaration.sink_options)
+                return replace(device, type=declaration.type, options=options), declaration.directories
+        return device, self.directories
 
 
 class AuditManager:
@@ -73,6 +87,7 @@ class AuditManager:
         """
         self.rules = rules
         self.table = DeviceTable(barrier)
+        self.declared = DeclaredDevices(self.table, rules.declared)
         self.anchors = AnchorStore(barrier, now)
         self._barrier, self._send_to_active = barrier, send_links
         self._is_temporary = directory is None
@@ -84,6 +99,8 @@ class AuditManager:
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._loaded_devices: Mapping[str, AuditDevice] = {}
+        self._latest_devices: Mapping[str, AuditDevice] = {}
+        """The enabled devices by ID, for delivery, which continues while the barrier is sealed."""
         self._changed = asyncio.Event()
         self._maintenance_task: asyncio.Task[None] | None = None
         self._links: list[ReportedLink] = []
@@ -140,23 +157,31 @@ class AuditManager:
             raise BadRequest("the configuration does not allow audit devices to be enabled through the API")
         if options.get("prefix") and not rules.allows_prefix:
             raise BadRequest("the configuration does not allow audit devices with a prefix: allow_audit_log_prefixing")
+        if device.path in self.declared.by_path:
+            raise BadRequest("path already in use")
         parse_entry_format(options)
         sink = create_sink(device.type, options, rules.directories)
         require_free_path(device.path, self.table.all())
         if not parse_flag(options, "skip_test"):
-            await asyncio.to_thread(_probe_sink, sink)
+            await asyncio.to_thread(probe_sink, sink)
         await self.table.add(device)
         self._changed.set()
         _log.info("audit device enabled", device=device.path, type=device.type)
 
     async def disable(self, path: str) -> None:
-        """Disable a device on every node. Its undelivered records are dropped."""
+        """Disable a device on every node. Its undelivered records are dropped.
+
+        Raises BadRequest if this node's configuration declares the device.
+        """
+        if path in self.declared.by_path and path in self.table.all():
+            raise BadRequest("cannot disable configuration-managed audit device")
         await self.table.remove(path)
         self._changed.set()
 
     def reload(self, rules: DeviceRestrictions) -> None:
-        """Apply new restrictions, and reopen the files and connections of all devices, as log rotation requires."""
+        """Apply a new configuration, and reopen the files and connections of all devices, as log rotation requires."""
         self.rules = rules
+        self.declared.reload(rules.declared)
         for delivery, _ in self._deliveries.values():
             delivery.reopen()
 
@@ -184,6 +209,7 @@ class AuditManager:
                     self._reconcile_deliveries(self.table.all())
                     if monotonic() >= self._anchored_at + ANCHOR_INTERVAL_SECONDS:
                         self._anchored_at = monotonic()
+                        self.declared.report_missing()
                         await self._send_links()
                     # Sent on a later iteration, by which time a healthy device has these records.
                     self._links = self._collect_latest_links()
@@ -202,8 +228,11 @@ class AuditManager:
             delivery.close(is_disabled=True)
             self.spool.drop_chain(uuid)
             _log.info("audit device disabled", device=delivery.path, behind_seconds=round(delivery.lag_seconds))
+        previous_devices, self._latest_devices = self._latest_devices, enabled
         for uuid, device in enabled.items():
             current = self._deliveries.get(uuid)
+            if current is not None and device != previous_devices.get(uuid):
+                current[0].reopen()
             if current is not None and current[1].done():
                 _log.error("audit delivery task failed", device=device.path, error=str(current[1].exception())[:200])
                 current[0].close(is_disabled=False)
@@ -215,14 +244,13 @@ class AuditManager:
 
     def _start_device_delivery(self, device: AuditDevice) -> None:
         self.spool.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        delivery = DeviceDelivery(
-            device,
-            lambda: create_sink(device.type, device.options, self.rules.directories),
-            self.spool,
-            self._trim_spool,
-        )
+        delivery = DeviceDelivery(device, lambda: self._create_sink(device.uuid), self.spool, self._trim_spool)
         task = asyncio.get_running_loop().create_task(delivery.run(), name=f"audit device {device.path}")
         self._deliveries[device.uuid] = delivery, task
+
+    def _create_sink(self, uuid: str) -> Sink:
+        device, directories = self.rules.resolve_device(self._latest_devices[uuid])
+        return create_sink(device.type, device.options, directories)
 
     def _trim_spool(self) -> None:
         """Delete the spool segments that every device has received."""
@@ -246,20 +274,7 @@ class AuditManager:
             self._reported_links = links
 
 
-def create_device(path: str, kind: str, description: str, options: dict[str, str], *, local: bool) -> AuditDevice:
-    """Create a device with a random ID and salt."""
-    return AuditDevice(
-        uuid=random_uuid(),
-        path=path,
-        type=kind,
-        description=description,
-        options=options,
-        local=local,
-        salt=generate_salt(),
-    )
-
-
-def _probe_sink(sink: Sink) -> None:
+def probe_sink(sink: Sink) -> None:
     """Test that a sink can be opened. Raises BadRequest if it cannot."""
     try:
         sink.open()

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.files import open_subdirectory
@@ -28,8 +28,6 @@ OUT_OF_ORDER_SECONDS: Final = 300.0
 
 NAMESPACE_DEPTH_MAX: Final = 8
 """The leading segments of a path that may name namespaces, as in `namespaces/names.py`."""
-
-_NO_FILE: Final = frozenset({"", "discard", "/dev/null", "stdout", "/dev/stdout"})
 
 
 class SearchQuery(msgspec.Struct, frozen=True):
@@ -115,8 +113,7 @@ _DECODER: Final = msgspec.json.Decoder(_Record)
 
 def get_searchable_file_path(device: AuditDevice) -> str:
     """Return the path of a device's file, or "" if it has none that can be searched."""
-    path = device.options.get("file_path") or device.options.get("path", "")
-    return path if device.type == "file" and path not in _NO_FILE else ""
+    return get_file_path(device.options) if device.type == "file" else ""
 
 
 def search_device(device: AuditDevice, directories: AllowedDirectories, query: SearchQuery) -> SearchResult:

@@ -1,15 +1,19 @@
 """The table of enabled audit devices, stored as one replicated record."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgspec
 
+from strongroom_node.audit.hashing import generate_salt
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.crypto.entropy import random_uuid
 
 DEVICES_MAX: Final = 16
 """Limited because every request costs entries for each device."""
+
+PATH_CHARACTERS_MAX: Final = 200
 
 _DEVICES_KEY: Final = "devices"
 
@@ -24,6 +28,8 @@ class AuditDevice(msgspec.Struct, frozen=True, kw_only=True):
     options: dict[str, str] = {}
     local: bool = False
     salt: bytes = b""
+    is_declared: bool = False
+    """Whether an `audit` stanza has declared the device."""
 
     def __repr__(self) -> str:
         """Omit the salt and the options, which may contain a receiver's password."""
@@ -38,7 +44,7 @@ class DeviceTable:
         self._view = barrier.view("core/audit/")
 
     def all(self) -> Mapping[str, AuditDevice]:
-        """Return all devices, as the same object until one is enabled or disabled. Raises BarrierSealed."""
+        """Return all devices, as the same object until the table changes. Raises BarrierSealed."""
         return self._view.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
 
     async def add(self, device: AuditDevice) -> None:
@@ -57,6 +63,31 @@ class DeviceTable:
             if len(remaining_devices) < len(devices):
                 tx.put(_DEVICES_KEY, msgspec.msgpack.encode(remaining_devices))
         return await tx.commit() > 0
+
+    async def update(
+        self, change: Callable[[Mapping[str, AuditDevice]], Mapping[str, AuditDevice]]
+    ) -> tuple[Mapping[str, AuditDevice], Mapping[str, AuditDevice]]:
+        """Replace the devices with the result of `change`, if that differs. Return the old and the new devices."""
+        with self._view.transaction() as tx:
+            before = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+            after = change(before)
+            if after != before:
+                tx.put(_DEVICES_KEY, msgspec.msgpack.encode(after))
+        await tx.commit()
+        return before, after
+
+
+def create_device(path: str, kind: str, description: str, options: dict[str, str], *, local: bool) -> AuditDevice:
+    """Create a device with a random ID and salt."""
+    return AuditDevice(
+        uuid=random_uuid(),
+        path=path,
+        type=kind,
+        description=description,
+        options=options,
+        local=local,
+        salt=generate_salt(),
+    )
 
 
 def require_free_path(path: str, devices: Mapping[str, AuditDevice]) -> None:

@@ -16,7 +16,6 @@ KNOWN_STORAGE_TYPES: Final = frozenset({
 
 IGNORED_BLOCKS: Final = frozenset(
     {
-        "audit",
         "entropy",
         "initialize",
         "kms_library",

@@ -5,8 +5,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
+from strongroom_node.config.audit import check_audit_devices, decode_audit_device
 from strongroom_node.config.decode import decode_block, iter_stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig, decode_listener
@@ -26,7 +28,16 @@ SEALS_MAX: Final = 8
 
 _STORAGE: Final = {"storage": "storage", "backend": "storage", "ha_storage": "ha_storage", "ha_backend": "ha_storage"}
 _BLOCKS: Final = frozenset(
-    {*_STORAGE, "listener", "seal", "telemetry", "service_registration", "user_lockout", *availability.IGNORED_BLOCKS}
+    {
+        *_STORAGE,
+        "audit",
+        "listener",
+        "seal",
+        "telemetry",
+        "service_registration",
+        "user_lockout",
+        *availability.IGNORED_BLOCKS,
+    }
 )
 _LOCKOUT: Final = {
     "lockout_threshold": ("lockout_threshold", values.read_integer),
@@ -53,6 +64,7 @@ class _MergedSettings:
     scalars: dict[str, Any] = field(default_factory=dict)
     listeners: list[tuple[ListenerConfig, SourceLocation]] = field(default_factory=list)
     seals: list[SealConfig] = field(default_factory=list)
+    audit_devices: list[DeviceDeclaration] = field(default_factory=list)
     lockout: dict[str, dict[str, Any]] = field(default_factory=dict)
     registrations: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     locations: dict[str, SourceLocation] = field(default_factory=dict)
@@ -123,6 +135,7 @@ def _finalize_config(
         **state.scalars,
         listeners=tuple(listener for listener, _ in state.listeners),
         seals=tuple(state.seals),
+        audit_devices=tuple(state.audit_devices),
         service_registration=state.registrations,
         user_lockout={**base.user_lockout, **state.lockout},
     )
@@ -156,6 +169,7 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
     state.seals += [decode_seal(block, report) for block in iter_stanzas(tree, "seal")]
     if len(state.listeners) > LISTENERS_MAX or len(state.seals) > SEALS_MAX:
         raise HCLError(tree.position, "too many listener or seal stanzas")
+    state.audit_devices += [decode_audit_device(block, report) for block in iter_stanzas(tree, "audit", labels=2)]
     for block in iter_stanzas(tree, "telemetry", labels=0):
         _set_stanza(state, "telemetry", decode_telemetry(block.body, report), report, block)
     for block in iter_stanzas(tree, "service_registration"):
@@ -244,6 +258,7 @@ def _check_config(config: ServerConfig, storage_types: Collection[str] | None) -
     if not config.listeners:
         raise ConfigInvalid("at least one listener must be configured")
     _check_seals(config.seals)
+    check_audit_devices(config.audit_devices, allows_prefix=config.allow_audit_log_prefixing)
 
 
 def _format_location(location: SourceLocation | None) -> str:

@@ -8,6 +8,7 @@ from strongroom_node.config.schema import ServerConfig
 
 RELOADABLE_SETTINGS: Final = frozenset(
     {
+        "audit_devices",
         "audit_file_dirs",
         "allow_audit_log_prefixing",
         "enable_unauthenticated_access",

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import values
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.decode import collect_readers, setting
@@ -52,6 +53,7 @@ class ServerConfig:
     ha_storage: StorageConfig | None = None
     listeners: tuple[ListenerConfig, ...] = ()
     seals: tuple[SealConfig, ...] = ()
+    audit_devices: tuple[DeviceDeclaration, ...] = ()
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)
     user_lockout: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     """Vault's lockout settings, keyed by `all`, `userpass`, `ldap` or `approle`. Durations are in seconds."""

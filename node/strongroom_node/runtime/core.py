@@ -269,6 +269,8 @@ class Core:
     async def _start_primary_duties(self) -> None:
         """Create any missing initial records, then start the work that changes shared records or external systems."""
         components = self.components
+        await self.audit_manager.declared.apply_or_log()  # first, because requests are already being served
+        self.duties.start("audit stanzas", self.audit_manager.declared.follow_reloads)
         await components.carried_lockouts.load(components.node.lockouts, self.now())
         await components.tokens.ensure_keys()
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())

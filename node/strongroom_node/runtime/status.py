@@ -67,6 +67,8 @@ def build_health_status(
         state["reads_failing"] = True
     if lagging := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
         state["lagging_audit_devices"] = lagging
+    if not is_sealed and (missing := len(audit_manager.declared.list_missing())):
+        state["missing_audit_devices"] = missing
     if info.cluster_name:
         state |= {"cluster_name": info.cluster_name, "cluster_id": info.cluster_id}
     return state

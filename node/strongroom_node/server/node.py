@@ -44,7 +44,7 @@ from strongroom_node.server.plan import (
     get_storage_directory,
     load_server_plan,
 )
-from strongroom_node.server.preflight import check_cluster_prerequisites
+from strongroom_node.server.preflight import check_audit_files, check_cluster_prerequisites
 from strongroom_node.server.seals import SealReloader, create_seals
 from strongroom_node.storages.registry import StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
@@ -76,6 +76,7 @@ class ServerNode:
         """Open the store and build the core. `root_token` is set only for a dev server. Raises StorageError."""
         self.options, self.plan, self._log = options, plan, log
         self.config: ServerConfig = plan.config
+        check_audit_files(self.config)
         self.failure: BaseException | None = None
         self.ended = asyncio.Event()
         self.is_locked = False
@@ -266,6 +267,7 @@ class ServerNode:
         self._log.reopen()
         try:
             plan = load_server_plan(self.options, environ, is_reload=True)
+            check_audit_files(plan.config, unchanged=self.config.audit_devices)
         except ConfigInvalid as error:
             for detail in error.details:
                 _log.warning(detail)

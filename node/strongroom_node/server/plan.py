@@ -128,7 +128,7 @@ def get_storage_directory(config: ServerConfig) -> Path | None:
 
 
 def build_audit_rules(config: ServerConfig, options: ServerOptions) -> DeviceRestrictions:
-    """Build the restrictions on audit devices that are enabled through the API."""
+    """Build the declared audit devices, and the restrictions on those that are enabled through the API."""
     directories = [Path(directory) for directory in config.audit_file_dirs]
     if not directories:
         log_directories = [Path(config.log_file).absolute().parent] if config.log_file else []
@@ -137,6 +137,7 @@ def build_audit_rules(config: ServerConfig, options: ServerOptions) -> DeviceRes
         AllowedDirectories(tuple(directory for directory in directories if directory.is_absolute())),
         allows_devices=config.unsafe_allow_api_audit_creation,
         allows_prefix=config.allow_audit_log_prefixing,
+        declared=config.audit_devices,
     )
 
 

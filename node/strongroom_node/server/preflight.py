@@ -1,12 +1,19 @@
-"""Startup checks for resources that a cluster node does not use until it is unsealed.
+"""Startup checks for resources that a node does not use until it is unsealed.
 
 Without them, `operator init` would create the keys and only then find that the node cannot serve.
 """
 
+from collections.abc import Collection
+
 from strongroom_cluster.network.listener import bind_cluster_port
+from strongroom_node.audit.declared import DeviceDeclaration
+from strongroom_node.audit.devices import file
+from strongroom_node.audit.manager import probe_sink
+from strongroom_node.audit.options import parse_flag
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.memory_file import check_memory_files
 
 
@@ -27,3 +34,19 @@ def check_cluster_prerequisites(config: ServerConfig) -> None:
             f"cannot bind the cluster address {address}: {error.strerror}; free it, or set the listener's"
             " cluster_address (by default the API port plus one) and cluster_addr to another one"
         ) from error
+
+
+def check_audit_files(config: ServerConfig, unchanged: Collection[DeviceDeclaration] = ()) -> None:
+    """Raise ConfigInvalid unless the file of each `audit` stanza can be opened, which creates it.
+
+    Other devices are not tested: an unreachable receiver must not keep a node from starting, and catches up later.
+    Stanzas in `unchanged` are skipped, so that a failing device does not block the reload of other settings.
+    """
+    for declaration in config.audit_devices:
+        if declaration in unchanged or parse_flag(declaration.options, "skip_test"):
+            continue
+        if declaration.type == "file":
+            try:
+                probe_sink(file.create_sink(declaration.sink_options, declaration.directories))
+            except BadRequest as error:
+                raise ConfigInvalid(f'{declaration.location}: audit device "{declaration.path}": {error}') from None

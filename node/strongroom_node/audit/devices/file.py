@@ -71,6 +71,12 @@ class AllowedDirectories:
         )
 
 
+def get_file_path(options: Mapping[str, str]) -> str:
+    """Return the path of a device's file, or "" if the device has none."""
+    path = options.get("file_path") or options.get("path", "")
+    return "" if path in {"discard", "/dev/null", "stdout", "/dev/stdout"} else path
+
+
 def create_sink(options: Mapping[str, str], directories: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     path = options.get("file_path") or options.get("path", "")

@@ -23,6 +23,11 @@ _EMPTY_BODY_STATUSES: Final = frozenset({400, 411, 422})
 
 def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
+    return HTTPSink(*parse_options(options))
+
+
+def parse_options(options: Mapping[str, str]) -> tuple[str, dict[str, str], str, bytes]:
+    """Return the URI, the headers, the CA certificate and the prefix. Raises BadRequest."""
     uri = options.get("uri", "")
     try:
         parts = urlsplit(uri)
@@ -35,7 +40,7 @@ def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) ->
         create_tls_context(options.get("ca_cert", ""))
     except ValueError as error:
         raise BadRequest(f'option "ca_cert": {error}') from None
-    return HTTPSink(uri, _parse_headers(options.get("headers", "")), options.get("ca_cert", ""), parse_prefix(options))
+    return uri, _parse_headers(options.get("headers", "")), options.get("ca_cert", ""), parse_prefix(options)
 
 
 def _parse_headers(text: str) -> dict[str, str]:

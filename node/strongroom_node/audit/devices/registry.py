@@ -5,6 +5,7 @@ from typing import Final
 
 from strongroom_node.audit.devices import file, http, socket, syslog
 from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink
 from strongroom_node.sdk.errors import BadRequest
 
@@ -17,9 +18,28 @@ BUILTIN: Final[dict[str, SinkFactory]] = {
     "syslog": syslog.create_sink,
 }
 
+COMMON_OPTIONS: Final = frozenset({"elide_list_responses", "format", "hmac_accessor", "log_raw", "prefix", "skip_test"})
+OPTIONS: Final = {
+    "file": frozenset({"file_path", "mode", "path"}),
+    "http": frozenset({"ca_cert", "headers", "uri"}),
+    "socket": frozenset({"address", "socket_type", "write_timeout"}),
+    "syslog": frozenset({"facility", "tag"}),
+}
+"""The options that each type has besides the common ones."""
+
 
 def create_sink(kind: str, options: Mapping[str, str], directories: AllowedDirectories) -> Sink:
     """Create the sink for a device. Raises BadRequest for invalid options or an unknown type."""
     if kind not in BUILTIN:
         raise BadRequest(f'unknown backend type: "{kind[:64]}"')
     return BUILTIN[kind](options, directories)
+
+
+def check_options(kind: str, options: Mapping[str, str], directories: AllowedDirectories) -> None:
+    """Validate a device's options without opening it. Raises BadRequest."""
+    parse_entry_format(options)
+    parse_flag(options, "skip_test")
+    if kind == "http":
+        http.parse_options(options)  # its sink needs an event loop
+    else:
+        create_sink(kind, options, directories)

@@ -17,6 +17,7 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "machine": (machine.check_limits, "memory can be locked, and enough files can be open"),
     "storage": (machine.check_storage, "its directory is usable"),
     "log": (machine.check_log_directories, "the log directories are writable"),
+    "audit": (machine.check_audit_stanzas, "the files of audit stanzas are writable"),
     "listener": (network.check_listeners, "addresses are free, and certificates are good"),
     "address": (network.check_addresses, "the advertised addresses are usable"),
     "member": (external.check_retry_join_targets, "the retry_join nodes are reachable"),

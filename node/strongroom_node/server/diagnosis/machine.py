@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.raft.disk.space import RESERVE_BYTES, compute_reserve
+from strongroom_node.audit.devices.file import get_file_path
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.process import hardening
@@ -93,6 +94,20 @@ def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
             text = f"{directory} cannot be written by this user"
         if text:
             yield failure("log", text, f"install -d -m 0750 -o USER_OF_THE_SERVER {directory}")
+
+
+def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
+    """Check that the file of each `audit` stanza can be written or created, without doing either."""
+    for declaration in config.audit_devices:
+        text = get_file_path(declaration.sink_options) if declaration.type == "file" else ""
+        if not text:
+            continue
+        path = Path(text)
+        existing = find_existing_ancestor(path)
+        is_expected_kind = existing.is_file() if existing == path else existing.is_dir()
+        if not is_expected_kind or not os.access(existing, os.R_OK | os.W_OK):
+            repair = f"Set another file_path, or: install -d -m 0750 -o USER_OF_THE_SERVER {path.parent}"
+            yield failure("audit", f"{declaration.location}: {path} cannot be written by this user", repair)
 
 
 def check_directory(directory: Path) -> Finding | None:

@@ -2,8 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.audit.manager import create_device
-from strongroom_node.audit.table import AuditDevice
+from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
@@ -15,7 +14,6 @@ if TYPE_CHECKING:
     from strongroom_node.audit.anchors import Anchor
     from strongroom_node.system.engine import SystemEngine
 
-PATH_CHARACTERS_MAX = 200
 OPTIONS_MAX = 32
 OPTION_CHARACTERS_MAX = 4096
 

@@ -80,7 +80,8 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     device = core.audit_manager.table.all().get(query.device)
     if device is None:
         return SearchResult(error="the device is not enabled on this node")
-    return await core.components.long_work_pool.run(search_device, device, core.audit_manager.rules.directories, query)
+    device, directories = core.audit_manager.rules.resolve_device(device)
+    return await core.components.long_work_pool.run(search_device, device, directories, query)
 
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:

@@ -5,9 +5,8 @@ from msgspec.structs import replace
 from strongroom_node.audit.devices.file import PathNotAllowed
 from strongroom_node.audit.devices.registry import create_sink
 from strongroom_node.audit.hashing import SALT_BYTES_MAX
-from strongroom_node.audit.manager import create_device
 from strongroom_node.audit.options import parse_entry_format
-from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, require_free_path
+from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, create_device, require_free_path
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.server.plan import build_audit_rules
 from strongroom_node.takeover.context import SourceNamespace
@@ -46,8 +45,9 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
         _check_device(namespace, device)
         with omit_on_error(f"its path conflicts with another device, or there are more than {DEVICES_MAX}"):
             require_free_path(device.path, table.all())
-        if fields.text("table") == "audit-config":
-            item.report_change("it is no longer declared in the configuration: manage it through the API")
+        is_declared = any(stanza.path == device.path for stanza in namespace.conversion.config.audit_devices)
+        if fields.text("table") == "audit-config" and not is_declared:
+            item.report_change("the new configuration has no audit stanza for it: add one, or use the API")
     if item.is_carried:
         namespace.conversion.run(table.add(device))
 
@@ -55,6 +55,7 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
 def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
     """Raise Omitted unless the new server's configuration allows a device. Its options may hold a password."""
     rules = build_audit_rules(namespace.conversion.config, ServerOptions())
+    device, directories = rules.resolve_device(device)
     if not 0 < len(device.salt) <= SALT_BYTES_MAX:
         raise Omitted("its salt has an unsupported size")
     if device.options.get("prefix") and not rules.allows_prefix:
@@ -63,7 +64,7 @@ def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
         parse_entry_format(device.options)
     with omit_on_error("its type or one of its options is not supported"):
         try:
-            create_sink(device.type, device.options, rules.directories)
+            create_sink(device.type, device.options, directories)
         except PathNotAllowed:
             raise Omitted(
                 "its file_path must be absolute, and below audit_file_dirs of the new configuration"

@@ -1,0 +1,85 @@
+"""`audit "TYPE" "PATH"`: audit devices that the configuration declares."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from strongroom_node.audit.declared import DeviceDeclaration
+from strongroom_node.audit.devices import file, registry
+from strongroom_node.audit.table import DEVICES_MAX, PATH_CHARACTERS_MAX
+from strongroom_node.config import values
+from strongroom_node.config.decode import Readers, decode_block, iter_stanzas
+from strongroom_node.config.report import ConfigInvalid, NoticeCollector
+from strongroom_node.hcl import Block, HCLError, ObjectValue
+from strongroom_node.sdk.errors import BadRequest
+
+READERS: Final[Readers] = {
+    "type": ("type", values.read_string),
+    "path": ("path", values.read_string),
+    "description": ("description", values.read_string),
+    "local": ("local", values.read_boolean),
+}
+
+
+def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclaration:
+    """Decode and validate one stanza, without opening its device. Raises HCLError."""
+    settings = dict(zip(("type", "path"), block.labels, strict=False))
+    settings |= decode_block(READERS, block.body, report, ("options",))
+    kind, path = settings.get("type", ""), settings.get("path", "").strip("/")
+    if not kind or not path or len(block.labels) > 2:
+        raise HCLError(block.position, 'audit needs a type and a path, such as audit "file" "main"')
+    if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):
+        raise HCLError(block.position, "audit has an invalid path")
+    if kind not in registry.BUILTIN:
+        raise HCLError(block.position, f'unknown audit device type "{kind}"; there are {", ".join(registry.BUILTIN)}')
+    options = _decode_options(kind, block.body, report)
+    try:
+        sink_options, directories = _resolve_file(options) if kind == "file" else (options, file.AllowedDirectories())
+        registry.check_options(kind, sink_options, directories)
+    except (BadRequest, OSError, RuntimeError, ValueError) as error:  # the last three come from resolving a path
+        raise HCLError(block.position, f'audit "{kind}" "{path}": {error}') from None
+    return DeviceDeclaration(
+        path=f"{path}/",
+        type=kind,
+        description=settings.get("description", ""),
+        options=options,
+        local=bool(settings.get("local")),
+        sink_options=sink_options,
+        directories=directories,
+        location=str(report.locate(block.position)),
+    )
+
+
+def check_audit_devices(declarations: Sequence[DeviceDeclaration], *, allows_prefix: bool) -> None:
+    """Raise ConfigInvalid if the stanzas conflict with each other or with `allow_audit_log_prefixing`."""
+    for index, declaration in enumerate(declarations):
+        subject = f'{declaration.location}: audit device "{declaration.path}"'
+        if index == DEVICES_MAX:
+            raise ConfigInvalid(f"{subject} exceeds the limit of {DEVICES_MAX} devices")
+        if declaration.options.get("prefix") and not allows_prefix:
+            raise ConfigInvalid(f"{subject} has a prefix, which needs allow_audit_log_prefixing = true")
+        for other in declarations[:index]:
+            if other.path.startswith(declaration.path) or declaration.path.startswith(other.path):
+                raise ConfigInvalid(f"{subject} conflicts with the path of the one at {other.location}")
+
+
+def _decode_options(kind: str, body: ObjectValue, report: NoticeCollector) -> dict[str, str]:
+    names = registry.COMMON_OPTIONS | registry.OPTIONS[kind]
+    readers = {name: (name, values.read_string) for name in names}
+    options: dict[str, str] = {}
+    for block in iter_stanzas(body, "options", labels=0):
+        options |= decode_block(readers, block.body, report)
+    return options
+
+
+def _resolve_file(options: Mapping[str, str]) -> tuple[Mapping[str, str], file.AllowedDirectories]:
+    """Return the options with an absolute `file_path`, and the deepest existing directory above that file.
+
+    The configuration is trusted, so its path may be relative, lead through symlinks, and lie outside `audit_file_dirs`.
+    """
+    text = file.get_file_path(options)
+    if not text:
+        return options, file.AllowedDirectories()
+    path = Path(text).resolve()
+    directory = next((parent for parent in path.parents if parent.exists()), path)
+    return {**options, "file_path": str(path)}, file.AllowedDirectories((directory,))
