@@ -22,6 +22,7 @@ from strongroom_node.core.token_support import CoreTokenSupport, declare_token_t
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import declare_identity_engine
+from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.tasks import TaskRunner, TaskStore
@@ -75,6 +76,7 @@ class Components:
     long_work_pool: PoolShare
     login_pool: PoolShare
     watchers: WatchRegistry
+    events: ScopedEventSender
     usage: NamespaceUsage
     sync: sync_store.SyncStore
     hold: TakeoverHold
@@ -156,6 +158,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         long_work_pool=services.long_work_pool,
         login_pool=services.login_pool,
         watchers=node.watchers,
+        events=services.events,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
         hold=node.hold,
@@ -193,6 +196,7 @@ def _build_engine_services(
         namespace=tokens.namespace,
         hold=node.hold,
         wrapping=wrapping,
+        events=ScopedEventSender(node.event_log, tokens.namespace),
         external_plugins=external.ExternalCatalog(
             node.barrier.view(external.PREFIX), tokens.namespace, node.plugin_host
         ),

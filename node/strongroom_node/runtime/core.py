@@ -109,6 +109,8 @@ class Core:
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
         self._is_awaiting_init = False
         store.log.after_apply(components.watchers.notify_write)
+        store.log.after_apply(components.node.event_log.notify_write)
+        store.log.watch(lambda _state: components.node.event_log.invalidate())
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
         return NodeServices(
@@ -362,6 +364,7 @@ class Core:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self._resend_until = max(self._resend_until, self.now() + RESEND_WINDOW_SECONDS)
         self.components.watchers.end_all(RESTORED)
+        self.components.node.event_log.invalidate()
         self.namespaces.close_engines()
         self.replication.store.reload()
         self.activity.restart()
@@ -369,6 +372,7 @@ class Core:
     def on_role_changed(self) -> None:
         """Restart the duties and end all watches, because this site became a secondary or stopped being one."""
         self.components.watchers.end_all(DEPOSED)
+        self.components.node.event_log.invalidate()
         self.activity.restart()
 
     async def _seal_and_auto_unseal(self) -> None:

@@ -38,7 +38,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Auth, Response, Secret, listing
-from strongroom_node.sdk.system import SystemView
+from strongroom_node.sdk.system import EventSender, SystemView
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, TokenParams, parse_token_params
 from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context, parse_base_url
@@ -57,6 +57,7 @@ __all__ = [
     "Duration",
     "Engine",
     "EngineType",
+    "EventSender",
     "Field",
     "Ignored",
     "Int",

@@ -1,7 +1,7 @@
 """The narrow interface through which engines access the core."""
 
-from collections.abc import Awaitable, Callable
-from typing import Any, Protocol, TypeVar
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Final, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.deprecation import renamed_parameters
@@ -15,6 +15,29 @@ from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
 
+EVENT_BYTES_MAX: Final = 4096
+"""Limit on an event's type, metadata, entity IDs and note together. It bounds the size of the event log."""
+
+
+class EventSender(Protocol):
+    """Emits the events of one mount. An event holds names, and never a secret value.
+
+    In `metadata`, `path` is the API path that subscribers need access to, and `data_path` the one that returns the
+    changed data. Both are relative to the mount. Only root tokens receive an event without them.
+    """
+
+    @property
+    def is_enabled(self) -> bool:
+        """Return False if events are certainly discarded, so that a hot path need not build their metadata."""
+
+    def emit(self, tx: Transaction, event_type: str, metadata: Mapping[str, Any]) -> None:
+        """Add an event to a transaction: it is delivered if and only if that commits. Raises BadRequest."""
+
+    async def send(
+        self, event_type: str, metadata: Mapping[str, Any], *, entity_ids: Sequence[str] = (), note: str = ""
+    ) -> None:
+        """Commit an event that belongs to no write. Raises BadRequest, or NotActive on a standby."""
+
 
 class SystemView(Protocol):
     """The node's services for an engine, scoped to one mount."""
@@ -26,6 +49,10 @@ class SystemView(Protocol):
     @property
     def external_plugins(self) -> ExternalPlugins:
         """Return the plugin binaries of the catalog that the mount's namespace may use."""
+
+    @property
+    def events(self) -> EventSender:
+        """Return the sender of the mount's events."""
 
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest unless the mount may act as the node, which only mounts of the root namespace may.

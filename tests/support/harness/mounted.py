@@ -63,6 +63,21 @@ class EmptyCatalog:
         return None
 
 
+class RecordedEvents:
+    """An event sender that keeps the type and metadata of each event, as if its transaction were committed."""
+
+    is_enabled = True
+
+    def __init__(self) -> None:
+        self.emitted: list[tuple[str, dict[str, Any]]] = []
+
+    def emit(self, tx: Transaction, event_type: str, metadata: dict[str, Any]) -> None:
+        self.emitted.append((event_type, metadata))
+
+    async def send(self, event_type: str, metadata: dict[str, Any]) -> None:
+        self.emitted.append((event_type, metadata))
+
+
 class System:
     """A fake of the node services that engines use."""
 
@@ -70,6 +85,7 @@ class System:
         self.now = clock
         self.namespace = ROOT_NAMESPACE
         self.external_plugins = EmptyCatalog()
+        self.events = RecordedEvents()
         self.view = view
         self.blocking_calls = 0
         self.retried: list[str] = []

@@ -12,6 +12,7 @@ from strongroom_node.core.mounts.external import ExternalCatalog
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.core.wrapping import ResponseWrapper
+from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
 from strongroom_node.lease_index.lease import PendingCreation
@@ -52,6 +53,7 @@ class EngineServices:
     hold: TakeoverHold
     wrapping: ResponseWrapper
     external_plugins: ExternalCatalog
+    events: ScopedEventSender
 
 
 class MountSystemView:
@@ -63,6 +65,7 @@ class MountSystemView:
         self.now = services.now
         self.namespace = services.namespace
         self.external_plugins = services.external_plugins
+        self.events = services.events.for_mount(mount)
 
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest outside the root namespace."""

@@ -6,6 +6,7 @@ import msgspec
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import CONFIG, KVEngine
+from strongroom_node.engines.kv.events import emit_change
 from strongroom_node.engines.kv.metadata import parse_max_versions
 from strongroom_node.engines.kv.store import load_config
 from strongroom_node.engines.kv.upgrade import require_upgraded
@@ -43,6 +44,7 @@ async def write_config(engine: KVEngine, request: Request) -> Response | None:
         after = msgspec.structs.replace(before, **changes)
         if after != before:
             tx.put(CONFIG, record.encode(after))
+            emit_change(engine, tx, "kv-v2/config-write", "config", "config")
     await tx.commit()
     return None
 

@@ -98,12 +98,14 @@ def add_and_trim_versions(
     body: bytes,
     author: Author,
     origin: tuple[int, int] | None = None,
+    operation: str = "data-write",
 ) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`."""
     now = engine.now()
     after, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
     erased_keys = [build_data_key(after, number) for number in trimmed_versions]
-    store_secret(engine, tx, path, after, bodies=((after.current, body),), erased_keys=erased_keys, config=config)
+    bodies = ((after.current, body),)
+    store_secret(engine, tx, path, after, bodies=bodies, erased_keys=erased_keys, config=config, operation=operation)
     return after
 
 
@@ -136,7 +138,8 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         if before is None:
             raise NotFound
         body = validate_secret_json(merge_patch(before, change))
-        secret = add_and_trim_versions(engine, tx, path, config, secret, body, identify_author(request))
+        author = identify_author(request)
+        secret = add_and_trim_versions(engine, tx, path, config, secret, body, author, operation="data-patch")
     await tx.commit()
     return Response(data=_describe_latest_version(secret))
 
@@ -151,7 +154,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
         if secret is not None:
             changed = record.delete_versions(secret, {secret.current}, now, identify_author(request))
             if changed is not secret:
-                store_secret(engine, tx, path, changed)
+                store_secret(engine, tx, path, changed, operation="data-delete")
     await tx.commit()
     return None
 

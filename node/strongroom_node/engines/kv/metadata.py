@@ -74,7 +74,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
         return None
     with engine.view.transaction() as tx:
         config, before = load_config(tx), load_secret(tx, path) or new_secret(now)
-        store_secret(engine, tx, path, msgspec.structs.replace(before, **changes))
+        store_secret(engine, tx, path, msgspec.structs.replace(before, **changes), operation="metadata-write")
     await tx.commit()
     return _build_write_response(changes, config.cas_required)
 
@@ -93,7 +93,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         custom = _patch_custom_metadata(request, before)
         after = msgspec.structs.replace(before, **changes, custom=custom)
         if after != before:
-            store_secret(engine, tx, path, after)
+            store_secret(engine, tx, path, after, operation="metadata-patch")
     await tx.commit()
     return _build_write_response(changes, config.cas_required)
 

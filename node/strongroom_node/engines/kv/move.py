@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
+from strongroom_node.engines.kv.events import measure_event
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, store_secret
 from strongroom_storage.transaction import Transaction
@@ -46,6 +47,8 @@ class SecretMover:
             record_bytes
             + _RECORD_GROWTH_BYTES
             + prefix_bytes
+            + measure_event(self.source, name)
+            + measure_event(self.target, target_name)
             + len((METADATA + name + METADATA + target_name).encode())
         )
         if self.is_rename:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import CONFIG, METADATA, KVEngine, build_data_key
+from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
@@ -37,18 +38,22 @@ def store_secret(
     bodies: Iterable[tuple[int, bytes]] = (),
     erased_keys: Iterable[str] = (),
     config: Config | None = None,
+    operation: str = "data-write",
 ) -> None:
     """Write the record of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
 
     `bodies` holds the number and JSON of each version whose data is not stored yet. `erased_keys` names the data to
     delete, from `build_data_key` or `list_data_keys`. All other data stays, so a record can change its path alone.
     A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
+    `operation` names the event of a write; "" emits none.
     """
     sync_filter = (config or load_config(tx)).sync_filter
     if sync_filter:
         checksum = crc32(path.encode())
         if sync_filter[checksum % SYNC_FILTER_BYTES] & 1 << (checksum >> 29):
             engine.system.queue_sync(tx, path)
+    if engine.system.events.is_enabled and operation:
+        emit_secret_change(engine, tx, "metadata-delete" if secret is None else operation, path, secret)
     for key in erased_keys:
         tx.delete(key)
     if secret is None:

@@ -10,6 +10,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import Author
 from strongroom_node.engines.kv.data import add_and_trim_versions
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
+from strongroom_node.engines.kv.events import measure_event
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, load_config, store_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, restore_secret
@@ -90,6 +91,7 @@ class SecretUndoer:
         """Estimate from above the bytes that `apply` adds to a transaction."""
         plan, secret, archived = undo.plan, undo.secret, undo.archived
         record_bytes = len(record.encode((undo.name, secret, self.author, archived and archived.custom))) + _KEY_BYTES
+        record_bytes += measure_event(self.engine, undo.name)
         size = record_bytes * (bool(plan.restore) + bool(plan.step) + plan.restores_metadata)
         if archived is not None and plan.restore is Source.SNAPSHOT:
             size += sum(len(self.archive.records[key]) + _KEY_BYTES for key in list_data_keys(archived))
@@ -113,7 +115,8 @@ class SecretUndoer:
         if plan.step:
             secret = self._take_step(tx, undo, secret)
         if archived is not None and plan.restores_metadata:
-            store_secret(self.engine, tx, name, msgspec.structs.replace(secret, custom=archived.custom))
+            secret = msgspec.structs.replace(secret, custom=archived.custom)
+            store_secret(self.engine, tx, name, secret, operation="metadata-write")
 
     def _take_step(self, tx: Transaction, undo: SecretUndo, secret: SecretMetadata) -> SecretMetadata:
         name, plan, archived = undo.name, undo.plan, undo.archived
@@ -128,5 +131,5 @@ class SecretUndoer:
             secret = record.undelete_versions(config, secret, {number}, now, self.author)
         else:
             secret = record.delete_versions(secret, {number}, now, self.author)
-        store_secret(self.engine, tx, name, secret)
+        store_secret(self.engine, tx, name, secret, operation="undelete" if plan.step is Step.UNDELETE else "delete")
         return secret

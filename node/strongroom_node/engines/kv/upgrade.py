@@ -71,7 +71,7 @@ def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
         if body is None or tx.get(METADATA + path) is not None:
             continue
         secret = msgspec.structs.replace(new_secret(now), current=1, oldest=1, versions=(SecretVersion(now),))
-        store_secret(engine, tx, path, secret, bodies=((1, body),))
+        store_secret(engine, tx, path, secret, bodies=((1, body),), operation="")
         size += len(body)
         if size > BATCH_BYTES_MAX:
             break

@@ -14,6 +14,7 @@ from strongroom_node.engines.kv.engine import (
     require_read_path,
     require_write_path,
 )
+from strongroom_node.engines.kv.events import emit_change
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import Path
@@ -52,6 +53,8 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
     body = extract_v1_body(request)
     with engine.view.transaction() as tx:
         tx.put(UNVERSIONED + path, body)
+        if engine.system.events.is_enabled:
+            emit_change(engine, tx, "kv-v1/write", path, path)
     await tx.commit()
     return None
 
@@ -62,6 +65,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     if path and not path.endswith("/"):
         with engine.view.transaction() as tx:
             tx.delete(UNVERSIONED + path)
+            emit_change(engine, tx, "kv-v1/delete", path)
         await tx.commit()
     return None
 

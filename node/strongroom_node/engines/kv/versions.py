@@ -50,7 +50,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
         if secret is not None:
             changed = record.delete_versions(secret, numbers, now, identify_author(request))
             if changed is not secret:
-                store_secret(engine, tx, path, changed)
+                store_secret(engine, tx, path, changed, operation="delete")
     await tx.commit()
     return None
 
@@ -69,7 +69,7 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
                 load_config(tx), secret, numbers, now, identify_author(request, "undelete")
             )
             if changed is not secret:
-                store_secret(engine, tx, path, changed)
+                store_secret(engine, tx, path, changed, operation="undelete")
     await tx.commit()
     return None
 
@@ -81,7 +81,7 @@ async def destroy(engine: KVEngine, request: Request) -> Response | None:
         secret = load_secret(tx, path)
         if secret is not None and (changed := record.destroy_versions(secret, numbers, engine.now())) is not secret:
             erased_keys = [build_data_key(secret, n) for n in secret.list_stored_versions() if n in numbers]
-            store_secret(engine, tx, path, changed, erased_keys=erased_keys)
+            store_secret(engine, tx, path, changed, erased_keys=erased_keys, operation="destroy")
     await tx.commit()
     return None
 

@@ -1,0 +1,67 @@
+"""The stored form of an event, and the IDs that order events. No I/O."""
+
+import re
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_storage.crypto.entropy import random_uuid
+
+_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_SEQUENCE_DIGITS: Final = 12
+
+
+class PluginInfo(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The mount that emitted an event, under Vault's field names. `version` is the option of a KV mount."""
+
+    mount_class: str
+    mount_accessor: str
+    mount_path: str
+    plugin: str
+    plugin_version: str = ""
+    version: str = ""
+
+
+class Event(msgspec.Struct, frozen=True, array_like=True):
+    """A committed change. It holds names, and never a secret value.
+
+    `namespace` is the namespace's path, such as `a/b/`, or "" for root. `time` is in Unix seconds.
+    """
+
+    id: str
+    time: float
+    type: str
+    namespace_id: str = ""
+    namespace: str = ""
+    metadata: dict[str, Any] = {}
+    plugin: PluginInfo | None = None
+    entity_ids: tuple[str, ...] = ()
+    note: str = ""
+
+    @property
+    def path(self) -> str:
+        """Return the API path in the event's namespace that subscribers need access to, or "" if there is none."""
+        path = self.metadata.get("path") or self.metadata.get("data_path")
+        return path if isinstance(path, str) else ""
+
+
+encode_event: Final = msgspec.msgpack.Encoder().encode
+decode_event: Final = msgspec.msgpack.Decoder(Event).decode
+
+
+def generate_event_id(sequence: int) -> str:
+    """Generate a UUID that ends with the event's sequence number.
+
+    The random part distinguishes events that share a number, as they can after a restore or a site's promotion.
+    """
+    return f"{random_uuid()[:-_SEQUENCE_DIGITS]}{sequence:0{_SEQUENCE_DIGITS}x}"
+
+
+def parse_sequence(event_id: str) -> int:
+    """Return the sequence number of a valid event ID."""
+    return int(event_id[-_SEQUENCE_DIGITS:], 16)
+
+
+def is_event_id(text: str) -> bool:
+    """Return whether a text has the form of an event ID."""
+    return _ID.fullmatch(text) is not None

@@ -1,0 +1,160 @@
+"""The event log: a ring of the latest events in the store, each written by the transaction that it describes.
+
+Below `events/`, `head` holds the latest event's ID, and `ring/<slot>` the events. Without `head`, nothing is recorded.
+A *position* is the ID of the last event that a consumer has processed. It is valid on every node and site.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.events.event import (
+    Event,
+    PluginInfo,
+    decode_event,
+    encode_event,
+    generate_event_id,
+    parse_sequence,
+)
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.transaction import Transaction
+
+PREFIX: Final = "events/"
+
+WINDOW_EVENTS: Final = 1 << 16
+"""Slots of the ring: two minutes of 500 writes per second, in about 25 MB."""
+
+_FORMAT: Final = 4
+"""An older node that became active would write without recording events."""
+
+_HEAD: Final = "head"
+_RING: Final = "ring/"
+_DELETE_BATCH: Final = 1024
+
+
+class EventsLost(Exception):
+    """The events after a position are unknown: it has left the window, or belongs to another history."""
+
+
+class LoggedEvent(NamedTuple):
+    """An event, and the index at which this site's log committed it."""
+
+    event: Event
+    index: int
+
+
+class EventLog:
+    """Appends and reads the events of all namespaces. `now` returns Unix seconds."""
+
+    def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
+        self.view = barrier.view(PREFIX)
+        self.may_be_recording = True
+        """False once a transaction has found recording off, so that later writes need no lookup."""
+        self._now = now
+        self._write_waiter: asyncio.Future[None] | None = None
+
+    # --- writing, on the active node
+
+    def invalidate(self) -> None:
+        """Look the recording state up again, because another node or a restore may have changed it."""
+        self.may_be_recording = True
+
+    async def start_recording(self) -> None:
+        """Record events from now on, if that is not the case yet. Raises BadRequest, or NotActive on a standby."""
+        if not self.view.is_format_readable(_FORMAT):
+            raise BadRequest(
+                f"events need storage format {_FORMAT}, which not all nodes of this cluster support yet: "
+                "upgrade them first"
+            )
+        with self.view.transaction() as tx:
+            self.may_be_recording = True
+            head = tx.get(_HEAD)
+            if head is None:  # an event without a type is the first position, and is never delivered
+                _put_event(tx, Event(generate_event_id(0), self._now(), ""))
+            else:
+                tx.put(_HEAD, head)  # the commit then waits for a concurrent start
+        await tx.commit()
+
+    async def stop_recording(self) -> None:
+        """Stop recording and delete all events, which invalidates every position."""
+        with self.view.transaction() as tx:
+            tx.delete(_HEAD)
+        await tx.commit()
+        deleted_count = _DELETE_BATCH
+        while deleted_count == _DELETE_BATCH:
+            with self.view.transaction() as tx:
+                is_restarted = tx.get(_HEAD) is not None
+                deleted_count = 0 if is_restarted else tx.delete_tree(_RING, _DELETE_BATCH)
+            await tx.commit()
+
+    def append(
+        self,
+        tx: Transaction,
+        namespace: Namespace,
+        event_type: str,
+        metadata: Mapping[str, Any],
+        plugin: PluginInfo | None = None,
+        entity_ids: Sequence[str] = (),
+        note: str = "",
+    ) -> None:
+        """Add an event to a transaction on any view, unless recording is off."""
+        if not self.may_be_recording:
+            return
+        tx = tx.at(self.view)
+        head = tx.get(_HEAD)
+        if head is None:
+            self.may_be_recording = bool(tx.unapplied(""))  # a stop that is still in flight may be rejected
+            return
+        event_id = generate_event_id(parse_sequence(head.decode()) + 1)
+        details = (dict(metadata), plugin, tuple(entity_ids), note)
+        _put_event(tx, Event(event_id, self._now(), event_type, namespace.id, namespace.path, *details))
+
+    # --- reading, on any node
+
+    @property
+    def is_recording(self) -> bool:
+        """Return whether events are recorded."""
+        return self.view.index_of(_HEAD) > 0
+
+    def get_position(self) -> str:
+        """Return the position after the latest committed event, or "" if recording is off."""
+        return (self.view.get(_HEAD) or b"").decode()
+
+    def read_after(self, position: str, limit: int) -> list[LoggedEvent]:
+        """Return up to `limit` committed events that follow a position, in log order. Raises EventsLost."""
+        head, sequence = self.get_position(), parse_sequence(position)
+        if not head or sequence > parse_sequence(head) or self._read_slot(sequence).event.id != position:
+            raise EventsLost
+        last = min(parse_sequence(head), sequence + limit)
+        return [self._read_slot(number) for number in range(sequence + 1, last + 1)]
+
+    def _read_slot(self, sequence: int) -> LoggedEvent:
+        key = _build_slot_key(sequence)
+        stored = self.view.get(key)
+        if stored is None:
+            raise EventsLost
+        return LoggedEvent(decode_event(stored), self.view.index_of(key))
+
+    async def wait_for_change(self, position: str) -> None:
+        """Wait until `get_position` returns something else. Only the core process is notified of writes."""
+        while self.get_position() == position:
+            if self._write_waiter is None:
+                self._write_waiter = asyncio.get_running_loop().create_future()
+            await asyncio.shield(self._write_waiter)
+
+    def notify_write(self, _index: int = 0) -> None:
+        """Wake the tasks in `wait_for_change`. Called after every batch, so it must be very cheap."""
+        if self._write_waiter is not None:
+            self._write_waiter.set_result(None)
+            self._write_waiter = None
+
+
+def _put_event(tx: Transaction, event: Event) -> None:
+    tx.put(_build_slot_key(parse_sequence(event.id)), encode_event(event))
+    tx.put(_HEAD, event.id.encode())
+
+
+def _build_slot_key(sequence: int) -> str:
+    return f"{_RING}{sequence % WINDOW_EVENTS:04x}"

@@ -1,0 +1,64 @@
+"""The senders through which a namespace's components and mounts append to the event log."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from strongroom_node.events.event import PluginInfo, encode_event
+from strongroom_node.events.log import EventLog
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.system import EVENT_BYTES_MAX
+from strongroom_storage.transaction import Transaction
+
+_PATH_FIELDS: Final = ("path", "data_path")
+
+
+class ScopedEventSender:
+    """Implements `sdk.system.EventSender` for a mount. Without a mount, paths are relative to the namespace."""
+
+    def __init__(self, log: EventLog, namespace: Namespace, mount: Mount | None = None) -> None:
+        self._log = log
+        self._namespace = namespace
+        self._mount = mount
+
+    def for_mount(self, mount: Mount) -> "ScopedEventSender":
+        """Return the sender of one of the namespace's mounts."""
+        return ScopedEventSender(self._log, self._namespace, mount)
+
+    @property
+    def is_enabled(self) -> bool:
+        """Return False if events are certainly discarded."""
+        return self._log.may_be_recording
+
+    def emit(self, tx: Transaction, event_type: str, metadata: Mapping[str, Any]) -> None:
+        """Add an event to a transaction on any view. Raises BadRequest if it is too large or has no type."""
+        if self._log.may_be_recording:
+            self._append(tx, event_type, metadata, (), "")
+
+    async def send(
+        self, event_type: str, metadata: Mapping[str, Any], *, entity_ids: Sequence[str] = (), note: str = ""
+    ) -> None:
+        """Commit an event that belongs to no write. Raises BadRequest, or NotActive on a standby."""
+        if self._log.is_recording:
+            with self._log.view.transaction() as tx:
+                self._append(tx, event_type, metadata, entity_ids, note)
+            await tx.commit()
+
+    def _append(
+        self, tx: Transaction, event_type: str, metadata: Mapping[str, Any], entity_ids: Sequence[str], note: str
+    ) -> None:
+        metadata = dict(metadata)
+        if not event_type or len(encode_event((event_type, metadata, entity_ids, note))) > EVENT_BYTES_MAX:
+            raise BadRequest(f"an event needs a type, and may have at most {EVENT_BYTES_MAX} bytes")
+        mount = self._mount
+        if mount is not None:
+            # Not normalized: with `..`, a plugin could otherwise emit events for the paths of another mount.
+            metadata |= {name: f"{mount.path}{metadata[name]}" for name in _PATH_FIELDS if name in metadata}
+        plugin = None if mount is None else _describe_mount(mount)
+        self._log.append(tx, self._namespace, event_type, metadata, plugin, entity_ids, note)
+
+
+def _describe_mount(mount: Mount) -> PluginInfo:
+    version = (mount.options or {}).get("version", "") if mount.type == "kv" else ""
+    return PluginInfo(mount.plugin_kind, mount.accessor, mount.path, mount.type, mount.plugin_version, version)

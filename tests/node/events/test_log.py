@@ -1,0 +1,82 @@
+"""The event log returns committed events in order, and reports a position that it cannot continue from."""
+
+import pytest
+from support.harness.node import running_node
+
+from strongroom_node.events import log as log_module
+from strongroom_node.events.event import generate_event_id
+from strongroom_node.events.log import EventsLost
+from strongroom_node.sdk.errors import BadRequest
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as node:
+        node.log = node.core.components.node.event_log
+        node.events = node.core.components.events
+        yield node
+
+
+def read_types(node, position):
+    return [logged.event.type for logged in node.log.read_after(position, 100)]
+
+
+async def test_nothing_is_stored_until_recording_starts(node):
+    with node.log.view.transaction() as tx:
+        node.events.emit(tx, "a", {})
+    assert (tx.has_written, node.events.is_enabled, node.log.get_position()) == (False, False, "")
+    await node.log.start_recording()
+    position = node.log.get_position()
+    await node.events.send("b", {})
+    assert read_types(node, position) == ["b"]
+
+
+async def test_event_is_readable_only_after_its_transaction_commits(node):
+    await node.log.start_recording()
+    position = node.log.get_position()
+    with pytest.raises(BadRequest), node.log.view.transaction() as tx:  # noqa: PT012
+        node.events.emit(tx, "discarded", {})
+        node.events.emit(tx, "too large", {"path": "x" * 4096})
+    with node.log.view.transaction() as tx:
+        node.events.emit(tx, "a", {})
+        node.events.emit(tx, "b", {})
+    assert read_types(node, position) == []
+    index = await tx.commit()
+    assert [(event.type, at) for event, at in node.log.read_after(position, 9)] == [("a", index), ("b", index)]
+
+
+async def test_position_outside_the_window_is_lost(node, monkeypatch):
+    monkeypatch.setattr(log_module, "WINDOW_EVENTS", 4)
+    await node.log.start_recording()
+    position = node.log.get_position()
+    for name in "abc":
+        await node.events.send(name, {})
+    assert read_types(node, position) == list("abc")
+    await node.events.send("d", {})
+    assert len(node.log.view.walk("ring/")) == 4
+    with pytest.raises(EventsLost):
+        read_types(node, position)
+
+
+@pytest.mark.parametrize("sequence", [0, 1, 2])
+async def test_position_of_another_history_is_lost(node, sequence):
+    await node.log.start_recording()
+    await node.events.send("a", {})
+    with pytest.raises(EventsLost):
+        read_types(node, generate_event_id(sequence))
+
+
+async def test_stopping_deletes_the_events_and_invalidates_positions(node):
+    await node.log.start_recording()
+    position = node.log.get_position()
+    await node.log.stop_recording()
+    assert node.log.view.walk() == []
+    await node.log.start_recording()
+    with pytest.raises(EventsLost):
+        read_types(node, position)
+
+
+async def test_recording_does_not_start_while_a_node_is_older(node, monkeypatch):
+    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
+    with pytest.raises(BadRequest, match="storage format 4"):
+        await node.log.start_recording()
