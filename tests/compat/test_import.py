@@ -54,6 +54,25 @@ class TestOpenBao(ImportSuite):
         assert tenant.get("secret/metadata/outside") is None
         assert "kv/" not in target.get("sys/mounts")
 
+    def test_ssh_roles_keep_their_issuer_and_sign_once_its_key_is_imported(self, source, target, tmp_path):
+        source.post("sys/mounts/ssh", type="ssh")
+        unnamed, named, deleted = (
+            source.post(f"ssh/issuers/import{name}", key_type="ed25519")["data"]["issuer_id"] for name in ("", "/b", "")
+        )
+        source.delete(f"ssh/issuer/{deleted}")
+        role = {"key_type": "ca", "allow_user_certificates": True, "allow_empty_principals": True}
+        for name, reference in {"by-name": "b", "by-id": named, "unnamed": unnamed, "deleted": deleted}.items():
+            source.post(f"ssh/roles/{name}", **role, issuer_ref=reference)
+
+        omitted = list_paths(Importer(source, target, tmp_path).run("-yes"), "omitted")
+
+        expected = {"config/ca", f"issuers/{unnamed}", f"issuers/{named}", "roles/unnamed", "roles/deleted"}
+        assert {path.removeprefix("ssh/") for path in omitted if path.startswith("ssh/")} == expected
+        target.post("ssh/config/ca", key_type="ed25519")
+        issuer_id = target.post("ssh/issuers/import/b", key_type="ed25519")["data"]["issuer_id"]
+        for name in ("by-name", "by-id"):
+            assert target.post(f"ssh/issue/{name}", key_type="ed25519")["data"]["issuer_id"] == issuer_id
+
     def test_a_version_history_above_the_transaction_limit_is_imported(self, source, target, tmp_path):
         for number in range(10):
             source.post("secret/data/large", data={"k": str(number) * 900_000})

@@ -7,18 +7,22 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import hvac
 import pytest
+from support.harness.manual import PROJECT, read_steps, run_steps
+from support.servers import debian
+from support.servers.server import BINARY, Server
 
 KEYGEN, SSH = shutil.which("ssh-keygen"), shutil.which("ssh")
-SSHD = shutil.which("sshd", path=os.environ.get("PATH", "") + ":/usr/sbin")
 # Only root's sshd can log in other users, but it needs system directories. So it runs as an unprivileged user.
 IS_ROOT = os.getuid() == 0
 USER = "nobody" if IS_ROOT else getpass.getuser()
-DROP = ("setpriv --reuid=nobody --regid=nogroup --clear-groups " if IS_ROOT else "") + f"{SSHD}"
+DROP = "setpriv --reuid=nobody --regid=nogroup --clear-groups " if IS_ROOT else ""
+ACCEPTED = f"Accepted publickey for {USER}"
 
 pytestmark = pytest.mark.skipif(not (KEYGEN and SSH), reason="NO OpenSSH ON THIS MACHINE: certificates were not tried")
 
@@ -26,9 +30,13 @@ Write = Callable[..., dict[str, Any]]
 
 
 @pytest.fixture
-def write(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Write]:
+def mount(unique: Callable[[str], str]) -> str:
+    return unique("ssh")
+
+
+@pytest.fixture
+def write(root: hvac.Client, mount: str) -> Iterator[Write]:
     """Return a function that writes to a new SSH mount."""
-    mount = unique("ssh")
     root.sys.enable_secrets_engine("ssh", path=mount)
 
     def send(path: str, **fields: Any) -> dict[str, Any]:
@@ -87,44 +95,71 @@ def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, auth
             assert f"(using {'rsa-sha2-256' if signer == 'default' else signer})" in text
 
 
-@pytest.mark.skipif(not SSHD, reason="NO sshd ON THIS MACHINE: no certificate was used to log in")
-def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder: Path) -> None:
-    """sshd communicates through a pipe and opens no port. Both sshd and ssh trust the mount's CA key."""
-    authority = write("config/ca", generate_signing_key=True, key_type="ed25519")["public_key"]
-    write("roles/user", key_type="ca", allow_user_certificates=True, allowed_users="*")
-    write(
-        "roles/host", key_type="ca", allow_host_certificates=True, allowed_domains="example.com", allow_subdomains=True
-    )
-    host = write("issue/host", key_type="ed25519", cert_type="host", valid_principals="h.example.com")
-    (folder / "host").write_text(host["private_key"])
-    (folder / "host-cert.pub").write_text(host["signed_key"])
-    (folder / "ca.pub").write_text(authority)
-    (folder / "known").write_text(f"@cert-authority *.example.com {authority}")
-    (folder / "sshd.conf").write_text(
-        f"HostKey {folder}/host\nHostCertificate {folder}/host-cert.pub\nTrustedUserCAKeys {folder}/ca.pub\n"
-        "StrictModes no\nUsePAM yes\nPasswordAuthentication no\nPidFile none\n"
-    )
+class Host:
+    """An sshd with a host certificate that the client trusts. It communicates through a pipe and opens no port."""
 
-    def login(principal: str, alias: str) -> str:
-        issued = write("issue/user", key_type="ec", valid_principals=principal)
-        (folder / "user").unlink(missing_ok=True)
-        (folder / "user").touch(0o600)
-        (folder / "user").write_text(issued["private_key"])
-        (folder / "user-cert.pub").write_text(issued["signed_key"])
+    def __init__(self, write: Write, directory: Path) -> None:
+        self._sshd = debian.package("sshd")
+        self._directory = directory
+        ca_key = write("config/ca", generate_signing_key=True, key_type="ed25519")["public_key"]
+        write("roles/user", key_type="ca", allow_user_certificates=True, allowed_users="*")
+        domains = {"allowed_domains": "example.com", "allow_subdomains": True}
+        write("roles/host", key_type="ca", allow_host_certificates=True, **domains)
+        host = write("issue/host", key_type="ed25519", cert_type="host", valid_principals="h.example.com")
+        self._write_identity("host", host)
+        if IS_ROOT:
+            shutil.chown(directory / "host", USER)
+        (directory / "trusted.pub").write_text(ca_key)
+        (directory / "known").write_text(f"@cert-authority *.example.com {ca_key}")
+        (directory / "sshd.conf").write_text(
+            f"HostKey {directory}/host\nHostCertificate {directory}/host-cert.pub\n"
+            f"TrustedUserCAKeys {directory}/trusted.pub\nAuthorizedKeysFile none\n"
+            "StrictModes no\nUsePAM yes\nPasswordAuthentication no\nPidFile none\nKexAlgorithms curve25519-sha256\n"
+        )
+
+    def _write_identity(self, name: str, issued: dict[str, Any]) -> None:
+        (self._directory / name).touch(0o600)
+        (self._directory / name).write_text(issued["private_key"])
+        (self._directory / f"{name}-cert.pub").write_text(issued["signed_key"])
+
+    def log_in(self, issued: dict[str, Any], alias: str = "h.example.com") -> str:
+        """Log in with an issued key, and return what ssh and sshd logged."""
+        self._write_identity("user", issued)
+        libraries = f"env LD_LIBRARY_PATH={self._sshd.environment.get('LD_LIBRARY_PATH', '')}"
         options = {
-            "ProxyCommand": f"{DROP} -i -e -f {folder}/sshd.conf",
+            "ProxyCommand": f"{DROP}{libraries} {self._sshd.program} -i -e -f {self._directory}/sshd.conf",
             "HostKeyAlias": alias,
-            "UserKnownHostsFile": f"{folder}/known",
+            "UserKnownHostsFile": f"{self._directory}/known",
             "StrictHostKeyChecking": "yes",
-            "IdentityFile": f"{folder}/user",
+            "IdentityFile": f"{self._directory}/user",
             "IdentitiesOnly": "yes",
             "BatchMode": "yes",
         }
         option_arguments = [word for name, value in options.items() for word in ("-o", f"{name}={value}")]
         return run(str(SSH), "-F", "none", *option_arguments, f"{USER}@host", "true").stderr
 
-    accepted = login(USER, "h.example.com")
-    assert f"Accepted publickey for {USER}" in accepted, accepted
+
+def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder: Path) -> None:
+    host = Host(write, folder)
+    issued = write("issue/user", key_type="ec", valid_principals=USER)
+    accepted = host.log_in(issued)
+    assert ACCEPTED in accepted, accepted
     assert "ID vault-token-" in accepted
-    assert "Permission denied" in login("somebody-else", "h.example.com")
-    assert "Host key verification failed" in login(USER, "h.example.org")
+    assert "Permission denied" in host.log_in(write("issue/user", key_type="ec", valid_principals="somebody-else"))
+    assert "Host key verification failed" in host.log_in(issued, "h.example.org")
+
+
+def test_sshd_accepts_logins_throughout_the_documented_rotation(
+    write: Write, folder: Path, mount: str, dev_server: Server
+) -> None:
+    host = Host(write, folder)
+    old = write("issue/user", key_type="ed25519", valid_principals=USER)
+    path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
+    environment = {"PATH": path, "VAULT_ADDR": dev_server.address, "VAULT_TOKEN": dev_server.token}
+    logins = []
+    for step in read_steps(PROJECT / "docs/reference/engines/ssh.md"):
+        run_steps([replace(step, commands=step.commands.replace("ssh/", f"{mount}/"))], folder, environment)
+        new = write("issue/user", key_type="ed25519", valid_principals=USER)
+        assert ACCEPTED in host.log_in(new), step.commands
+        logins.append((new["issuer_id"] != old["issuer_id"], ACCEPTED in host.log_in(old)))
+    assert logins == [(False, True), (True, True), (True, False)]

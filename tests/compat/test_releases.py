@@ -69,6 +69,9 @@ async def assert_contents_are_unchanged(node, recording):
         if not has_all(data, read["data"]):
             differences.append((read["path"], read["data"], data))
     assert differences == []
+    ca = next(read["data"] for read in recording["reads"] if read["path"] == "ssh/config/ca")
+    (issuer,) = (await request_json(node, "ssh/issuers?list=true"))["key_info"].values()
+    assert issuer == {"is_default": True, "issuer_name": "", "public_key": ca["public_key"]}
     for path, credentials in {
         "auth/userpass/login/ann": {"password": "pw-ann-1"},
         "auth/approle/login": {"role_id": "web-role-id", "secret_id": "web-secret-id"},

@@ -45,17 +45,19 @@ def ssh(source):
     source.post("ssh/config/zeroaddress", roles="any@where")
     otps = {name: source.post("ssh/creds/otp", ip="10.0.0.1", username="bob") for name in ("open", "used", "leased")}
     source.post("ssh/verify", otp=otps["used"]["data"]["key"])
+    paths = ["config/ca", "config/zeroaddress", *(f"roles/{name}" for name in ("full", "plain", "otp", "any@where"))]
     if source.product == "openbao":
         source.post("ssh/issuers/import/second", key_type="ed25519")
         source.post("ssh/roles/bound", key_type="ca", allow_user_certificates=True, issuer_ref="second")
-    paths = ["config/ca", "config/zeroaddress", *(f"roles/{name}" for name in ("full", "plain", "otp", "any@where"))]
+        paths += ["config/issuers", "issuer/default", "issuer/second", "roles/bound"]
     return {"reads": record_reads(source, "ssh", paths), "otps": otps}
 
 
 def test_ssh_reads_return_what_they_did_before(server, ssh):
-    assert_identical_reads(server, ssh["reads"], ignored=("issuer_id", "issuer_ref"))
-    has_second_issuer = server.product == "openbao" and not server.is_reference
-    assert sorted(server.list_omitted("ssh/")) == ["ssh/issuer/second", "ssh/roles/bound"] * has_second_issuer
+    reads = dict(ssh["reads"])
+    assert_identical_reads(server, {"ssh/config/ca": reads.pop("ssh/config/ca")}, ignored=("issuer_id",))
+    assert_identical_reads(server, reads)
+    assert server.list_omitted("ssh/") == {}
 
 
 def test_old_ca_signs_within_the_limits_of_the_role(server, ssh):

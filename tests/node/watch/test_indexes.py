@@ -176,6 +176,20 @@ async def test_an_ssh_ca_can_be_watched(node):
     assert (await task)["changed"]["ssh/public_key"] > 0
 
 
+async def test_an_ssh_issuer_and_a_change_of_the_default_can_be_watched(node):
+    await node.request("update", "sys/mounts/ssh", type="ssh")
+    await node.request("update", "ssh/config/ca", key_type="ed25519")
+    token = await node.token("default")
+    for watched, path, fields in (
+        ("ssh/issuer/next/public_key", "ssh/issuers/import/next", {"key_type": "ed25519"}),
+        ("ssh/public_key", "ssh/config/issuers", {"default": "next"}),
+        ("ssh/issuer/next/public_key", "ssh/issuer/next", {"issuer_name": "current"}),
+    ):
+        task = await start_watch(node, token, paths={watched: await get_index(node, watched, token)})
+        await node.request("update", path, **fields)
+        assert list((await task)["changed"]) == [watched]
+
+
 async def test_expired_lease_has_index_0_before_it_is_revoked(node):
     Accounts().install(node).is_down = True
     await node.request("update", "sys/mounts/accounts", type="accounts")

@@ -29,6 +29,7 @@ PROGRAMS = {
     "promtool": ("prometheus", "usr/bin/promtool"),
     "patroni": ("patroni", "usr/bin/patroni"),
     "docker-compose": ("docker-compose", "usr/bin/docker-compose"),
+    "sshd": ("openssh-server", "usr/sbin/sshd"),
     "samba": ("samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind", "usr/sbin/samba"),
 }
 """By the name of the fixture: the packages that bring the program, separated by spaces, and its path."""

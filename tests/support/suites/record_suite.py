@@ -131,7 +131,6 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         **{f"{folder}/{{name}}": "needs GCP" for folder in ("roleset", "static-account", "impersonated-account")},
     },
     "ssh": {
-        "config/ca": "written once, until it is deleted",
         "config/zeroaddress": "names roles that must be there",
         "roles/{role}": {"key_type": "otp", "default_user": "ubuntu", "cidr_list": "10.0.0.0/8"},
     },

@@ -96,7 +96,10 @@ ENGINE_OMISSIONS: Final[dict[str, dict[str, str]]] = {
         "cel/roles/": _CEL_ROLE,
     },
     "rabbitmq": {"config/connection": "the source does not return the connection: write it again"},
-    "ssh": {"config/ca": "the CA's private key: write your copy of it, or generate a CA and distribute it"},
+    "ssh": {
+        "config/ca": "the CA's private key: write your copy of it, or generate a CA and distribute it",
+        "issuers/": "SSH issuer: its private key is not returned, so import your copy under the same name",
+    },
     "totp": {"keys/": "TOTP key: the source does not return it, so enroll again"},
 }
 """What cannot be copied, by type and path. A path with a trailing slash is listed, and each name is reported."""

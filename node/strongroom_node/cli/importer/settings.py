@@ -24,6 +24,8 @@ _READ_ONLY: Final = frozenset({"name", "key", "role_id", "status", "token_review
 _IMPLIED: Final = {"callback_mode": "client", "issuer_ref": "default"}
 """OpenBao's defaults of fields that the target lacks, and that describe how the target behaves anyway."""
 
+_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
 _URL_PASSWORDS: Final = (
     re.compile(r"^(postgres(?:ql)?://[^:/@]*:)[^/@]+(?=@)"),
     re.compile(r"((?:^|[\s?&])password=)(?:'[^']*'|[^\s&]+)"),
@@ -226,10 +228,30 @@ class DatabaseConnections(Settings):
         return {**body, "verify_connection": False}
 
 
+class SSHRoles(Settings):
+    """SSH roles. An issuer gets another ID when its key is imported, so roles refer to it by name on the target."""
+
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        role = await server.read(self.prefix + name)
+        if role is None or server is not self.migration.source or not _UUID.fullmatch(role.get("issuer_ref") or ""):
+            return role
+        issuer: Body = {}
+        try:
+            issuer = await server.read(f"{self._mount}issuer/{role['issuer_ref']}") or {}
+        except ItemFailed as error:
+            if error.status != 400:  # the response for an issuer that was deleted
+                raise
+        if issuer.get("issuer_name"):
+            return {**role, "issuer_ref": issuer["issuer_name"]}
+        self.omit(name, "issuer_ref: the issuer will have another ID, so give it a name on the source")
+        return role
+
+
 SPECIAL_CASES: Final[dict[tuple[str, str], type[Settings]]] = {
     ("approle", "role/"): AppRoles,
     ("database", "config/"): DatabaseConnections,
     ("ldap", "config"): LDAPConfig,
+    ("ssh", "roles/"): SSHRoles,
     ("token", "roles/"): TokenRoles,
     ("userpass", "users/"): UserpassUsers,
 }

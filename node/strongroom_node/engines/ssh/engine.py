@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.validation import NAME_METACHARACTERS
@@ -38,6 +39,7 @@ class SigningRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     not_before_duration: int = 30
     ttl: int = 0
     allow_empty_principals: bool = False
+    issuer_ref: str = DEFAULT_REFERENCE
 
 
 class OTPRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="key_type", tag="otp"):

@@ -1,5 +1,6 @@
 """Roles, which define the certificates that may be signed and the OTPs that may be generated."""
 
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -14,6 +15,7 @@ from strongroom_node.engines.ssh.engine import (
     get_key_type,
     split_comma_list,
 )
+from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_issuer_format
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
@@ -48,6 +50,7 @@ def _build_signing_role(request: Request) -> SigningRole:
     for name in ("ttl", "max_ttl", "not_before_duration"):
         role_fields[name] = int(request.get(name, 0))
     role_fields["algorithm_signer"] = request.get("algorithm_signer") or "default"
+    role_fields["issuer_ref"] = request.get("issuer_ref") or DEFAULT_REFERENCE
     return validate_signing_role(SigningRole(**role_fields))
 
 
@@ -97,6 +100,14 @@ def validate_otp_role(role: OTPRole) -> OTPRole:
     return role
 
 
+async def write_role(engine: SSHEngine, request: Request) -> Response | None:
+    """Create or replace a role."""
+    if request.get("issuer_ref") not in {"", DEFAULT_REFERENCE}:
+        require_issuer_format(engine.view)
+    await ROLES.change(engine, request, _build_role)
+    return None
+
+
 def _describe_role(role: Role) -> dict[str, Any]:
     data = {"key_type": get_key_type(role), **msgspec.structs.asdict(role)}
     if isinstance(role, OTPRole) and not role.allowed_users_template:
@@ -105,12 +116,15 @@ def _describe_role(role: Role) -> dict[str, Any]:
 
 
 async def list_names(engine: SSHEngine, request: Request) -> Response | None:
-    """List the roles with their key types."""
+    """List the roles with their key types and issuers."""
     names = ROLES.names(engine.view, *request.page)
     named_roles = ((name, engine.get_role(name)) async for name in pace(names))
-    return listing(
-        names, {name: {"key_type": get_key_type(role)} async for name, role in named_roles if role is not None}
-    )
+    return listing(names, {name: _summarize_role(role) async for name, role in named_roles if role is not None})
+
+
+def _summarize_role(role: Role) -> dict[str, str]:
+    issuer = {"issuer_ref": role.issuer_ref} if isinstance(role, SigningRole) else {}
+    return {"key_type": get_key_type(role), **issuer}
 
 
 _FIELDS: Final[dict[str, Field]] = {
@@ -123,6 +137,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "exclude_cidr_list": Text("CIDR blocks to exclude from cidr_list."),
     "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
+    "issuer_ref": Text("The issuer that signs: `default`, a name or an ID.", default=DEFAULT_REFERENCE),
     "allow_user_certificates": Bool("Whether user certificates are allowed.", common=True),
     "allow_host_certificates": Bool("Whether host certificates are allowed."),
     "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
@@ -148,7 +163,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "algorithm_signer": Text("Signature algorithm of an RSA CA.", default="default", choices=SIGNERS),
 }
 
-PATHS = ROLES.paths(
+_LIST_PATH, _ROLE_PATH = ROLES.paths(
     "roles/{role}",
     fields=_FIELDS,
     describe=_describe_role,
@@ -157,3 +172,4 @@ PATHS = ROLES.paths(
     help="Create, read and delete roles.",
     list_help="List the names of roles.",
 )
+PATHS = (_LIST_PATH, replace(_ROLE_PATH, update=write_role))  # unlike `write`, this keeps `rebuild_response`

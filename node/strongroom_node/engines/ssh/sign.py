@@ -6,10 +6,13 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
+from cryptography.hazmat.primitives.asymmetric import rsa
+
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.ca import require_ca
 from strongroom_node.engines.ssh.certificate import TYPES, SSHCertificateTemplate, sign_certificate
 from strongroom_node.engines.ssh.engine import SigningRole, SSHEngine, build_unknown_role_error, split_comma_list
+from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, Issuer, require_issuer
 from strongroom_node.engines.ssh.keypair import PublicKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
@@ -65,7 +68,8 @@ def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
 
 
 async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: PublicKey) -> Response:
-    ca = require_ca(engine)
+    is_default = role.issuer_ref == DEFAULT_REFERENCE
+    issuer = require_ca(engine) if is_default else require_issuer(engine.view, role.issuer_ref)
     _check_request_size(request)
     now, serial = int(engine.system.now()), int.from_bytes(random_bytes(8), "big")
     response = Response()
@@ -81,12 +85,15 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
         extensions=_select_extensions(engine, request, role, response),
     )
     _check_certificate_size(contents)
-    job = partial(sign_certificate, contents, ca.private, role.algorithm_signer)
-    response.data = {
-        "serial_number": f"{serial:x}",
-        "signed_key": await engine.system.run_blocking(job) if ca.is_slow else job(),
-    }
+    signed_key = await _sign_with_issuer(engine, issuer, contents, role.algorithm_signer)
+    response.data = {"serial_number": f"{serial:x}", "signed_key": signed_key, "issuer_id": issuer.id}
     return response
+
+
+async def _sign_with_issuer(engine: SSHEngine, issuer: Issuer, contents: SSHCertificateTemplate, signer: str) -> str:
+    """Sign a certificate. Nothing else uses an issuer's private key."""
+    job = partial(sign_certificate, contents, issuer.private, signer)
+    return await engine.system.run_blocking(job) if isinstance(issuer.private, rsa.RSAPrivateKey) else job()
 
 
 def _check_request_size(request: Request) -> None:
@@ -238,6 +245,7 @@ PATHS = (
         response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),
+            "issuer_id": Text("ID of the issuer that signed."),
         },
         help="Sign an SSH key.",
     ),
@@ -253,6 +261,7 @@ PATHS = (
         response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),
+            "issuer_id": Text("ID of the issuer that signed."),
             "private_key": Text("The private key. It cannot be read again.", secret=True),
             "private_key_type": Text("Type of the private key."),
         },

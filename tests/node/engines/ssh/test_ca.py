@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-from strongroom_node.engines.ssh import ca, keypair
+from strongroom_node.engines.ssh import issuer_store, keypair
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -63,7 +63,7 @@ async def test_invalid_or_unsupported_ca_key_is_rejected(ssh):
 
 
 async def test_ca_repr_omits_the_private_key():
-    assert "secret" not in repr(ca.StoredCA(private=b"secret", public="ssh-ed25519 A"))
+    assert "secret" not in repr(issuer_store.StoredCA(private=b"secret", public="ssh-ed25519 A"))
 
 
 def corrupt_rsa_key(key):

@@ -1,10 +1,20 @@
-"""The SSH engine: its CA, its roles, and OTPs, which are carried with their leases."""
+"""The SSH engine: its issuers, its roles, and OTPs, which are carried with their leases."""
 
 import hashlib
 from typing import Final
 
-from strongroom_node.engines.ssh.ca import CA, build_stored_ca, import_key_pair
+from strongroom_node.engines.ssh.ca import import_key_pair
 from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, OTPRole, SigningRole
+from strongroom_node.engines.ssh.issuer_store import (
+    DEFAULT_REFERENCE,
+    StoredCA,
+    build_stored_ca,
+    find_issuer,
+    put_default_issuer,
+    put_issuer,
+    require_free_slot,
+)
+from strongroom_node.engines.ssh.issuers import validate_issuer_name
 from strongroom_node.engines.ssh.otp import SECRET, OTPRecord, build_otp_path, put_otp
 from strongroom_node.engines.ssh.roles import PORT_DEFAULT, validate_otp_role, validate_signing_role
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
@@ -16,23 +26,21 @@ from strongroom_node.takeover.records import Outcome
 
 _CA_KEYS: Final = {"config/ca_private_key": "config/ca_bundle", "config/ca_public_key": "public_key"}
 """The records of the key pair, each with its legacy record, which holds the bare key."""
-_DEFAULT_REFERENCES: Final = frozenset({"", "default"})
 _TEMPLATE_GRANTS: Final = ("allow_commas_in_identity_templates", "allow_wildcards_in_identity_templates")
 _DYNAMIC_KEY_FIELDS: Final = ("key", "key_bits", "admin_user", "install_script", "key_option_specs")
 """Roles of every type had these, but only the removed type `dynamic` used them."""
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the CA, the roles and the zero-address list of a mount."""
-    references = _DEFAULT_REFERENCES
+    """Convert the issuers, the roles and the zero-address list of a mount."""
     if mount.get("config/migrationLog") or mount.get("config/issuers"):
-        references |= _convert_issuers(mount)
+        _convert_issuers(mount)
     elif any(mount.get(key) for key in (*_CA_KEYS, *_CA_KEYS.values())):
         with mount.item("config/ca", "issuers") as item:
-            _put_ca(item, *(_read_ca_key(mount, item, key) for key in _CA_KEYS))
+            put_default_issuer(item.tx, _build_issuer(*(_read_ca_key(mount, item, key) for key in _CA_KEYS)))
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
-            ROLES.put(item.tx, record.name, None, _read_role(item, item.read_json(record), references))
+            ROLES.put(item.tx, record.name, None, _read_role(item, item.read_json(record)))
     if zero_address := mount.get("config/zeroaddress"):
         with mount.item("config/zeroaddress") as item:
             names = item.read_json(zero_address).texts("roles")
@@ -48,35 +56,34 @@ def _read_ca_key(mount: SourceMount, item: Item, key: str) -> str:
     return item.read(mount.require(_CA_KEYS[key])).decode()
 
 
-def _put_ca(item: Item, private_text: str, public_text: str) -> None:
+def _build_issuer(private_text: str, public_text: str, name: str = "", issuer_id: str = "") -> StoredCA:
     with omit_on_error("its key type is not supported, or its two keys do not match"):
-        CA.put(item.tx, "", None, build_stored_ca(import_key_pair(private_text, public_text), public_text))
+        private = import_key_pair(private_text, public_text)
+    return build_stored_ca(private, public_text, name=name, inherited_id=issuer_id)
 
 
-def _convert_issuers(mount: SourceMount) -> set[str]:
-    """Convert OpenBao's default issuer, and return its ID and name."""
-    default_id, references = "", set()
+def _convert_issuers(mount: SourceMount) -> None:
+    """Convert OpenBao's issuers, which keep their IDs and names."""
+    default_id = ""
     if config := mount.get("config/issuers"):
         with mount.item("config/issuers", is_essential=True) as item:
             default_id = item.read_json(config).text("default")
-    for record in mount.scan("config/issuer/"):
+    for record in sorted(mount.scan("config/issuer/"), key=lambda record: record.name != default_id):
         with mount.item(f"issuer/{record.name}", "issuers") as item:
             fields = item.read_json(record)
             fields.ignore("id", "version")
             item.path = f"issuer/{fields.text('name') or record.name}"
-            if record.name != default_id:
-                raise Omitted("a mount has one CA, and this is not the default issuer")
-            _put_ca(item, fields.text("private_key"), fields.text("public_key"))
-            references = {default_id, fields.text("name")}
-    return references
+            with omit_on_error("the mount has too many issuers, or the name is not valid here"):
+                require_free_slot(item.tx)
+                name = validate_issuer_name(item.tx, fields.text("name"))
+            stored = _build_issuer(fields.text("private_key"), fields.text("public_key"), name, record.name)
+            (put_default_issuer if record.name == default_id else put_issuer)(item.tx, stored)
 
 
-def _read_role(item: Item, fields: JSONFields, ca_references: frozenset[str]) -> SigningRole | OTPRole:
+def _read_role(item: Item, fields: JSONFields) -> SigningRole | OTPRole:
     key_type = fields.text("key_type")
     if key_type not in {"ca", "otp"}:
         raise Omitted("only the key types ca and otp are supported")
-    if fields.text("issuer_ref") not in ca_references:
-        raise Omitted("it signs with another issuer than the default one")
     fields.ignore("role_version", *_DYNAMIC_KEY_FIELDS)
     for name in _TEMPLATE_GRANTS:
         if fields.boolean(name):
@@ -84,7 +91,7 @@ def _read_role(item: Item, fields: JSONFields, ca_references: frozenset[str]) ->
     with omit_on_error("its settings are not valid here"):
         if key_type == "ca":
             return validate_signing_role(_read_signing_role(item, fields))
-        fields.ignore("algorithm_signer", "not_before_duration")  # upgrades set them for every role
+        fields.ignore("algorithm_signer", "not_before_duration", "issuer_ref")  # upgrades set them for every role
         return validate_otp_role(read_struct(fields, OTPRole, port=fields.integer("port") or PORT_DEFAULT))
 
 
@@ -92,14 +99,18 @@ def _read_signing_role(item: Item, fields: JSONFields) -> SigningRole:
     version = fields.integer("role_version")
     legacy_lengths = {name: [bits] for name, bits in (fields.raw("allowed_user_key_lengths") or {}).items()}
     lengths = fields.raw("allowed_user_key_types_lengths") or legacy_lengths
-    ca = CA.get(item.tx)
-    signs_with_sha1 = version < 2 and ca is not None and ca.public.startswith("ssh-rsa ")  # the default of that time
+    issuer_ref = fields.text("issuer_ref") or DEFAULT_REFERENCE
+    ca = find_issuer(item.tx, issuer_ref)
+    if ca is None and issuer_ref != DEFAULT_REFERENCE:
+        item.report_change("it cannot sign until its issuer exists")
+    signs_with_sha1 = version < 2 and ca is not None and ca.stored.public.startswith("ssh-rsa ")  # the old default
     not_before = int(fields.seconds("not_before_duration"))
     return read_struct(
         fields,
         SigningRole,
         algorithm_signer=fields.text("algorithm_signer") or ("ssh-rsa" if signs_with_sha1 else "default"),
         allowed_user_key_lengths={name: tuple(map(int, sizes or ())) for name, sizes in lengths.items()},
+        issuer_ref=issuer_ref,
         max_ttl=int(fields.seconds("max_ttl")),
         not_before_duration=not_before if version >= 3 else SigningRole().not_before_duration,
         ttl=int(fields.seconds("ttl")),

@@ -54,7 +54,7 @@ async def test_otp_is_carried_only_with_an_unexpired_lease(tmp_path):
     assert list_reasons(node.report) == {}
 
 
-def test_only_roles_of_the_default_issuer_and_valid_totp_keys_are_carried(tmp_path):
+async def test_issuers_keep_their_references_and_only_valid_totp_keys_are_carried(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("ssh/", "ssh")
     mount.put("config/issuers", {"default": "id-main"})
@@ -62,13 +62,20 @@ def test_only_roles_of_the_default_issuer_and_valid_totp_keys_are_carried(tmp_pa
         private = ed25519.Ed25519PrivateKey.generate()
         keys = {"private_key": encode_private_key(private), "public_key": encode_public_key(private.public_key())}
         mount.put(f"config/issuer/id-{name}", {"name": name, **keys})
-    for reference in ("default", "main", "id-main", "other", "id-other"):
-        mount.put(f"roles/{reference}", SIGNING | {"issuer_ref": reference})
+    mount.put("config/issuer/id-dsa", {"name": "dsa", "private_key": "x", "public_key": "ssh-dss x"})
+    references = ("default", "main", "id-main", "other", "id-other")
+    for reference in (*references, "dsa"):
+        mount.put(f"roles/{reference}", SIGNING | {"issuer_ref": reference, "allow_empty_principals": True})
     totp = storage.mount("totp/", "totp")
     for name, fields in {"valid": {}, "md5": {"algorithm": 3}, "skewed": {"skew": 2}}.items():
         totp.put(f"key/{name}", {"key": "ME======", "period": 30, "digits": 6, **fields})
-    omitted = ["ssh/issuer/other", "ssh/roles/id-other", "ssh/roles/other", "totp/keys/md5", "totp/keys/skewed"]
-    assert sorted(list_reasons(plan(storage, tmp_path))) == omitted
+    async with taken_over(storage, tmp_path) as node:
+        issued = [(await node.request("update", f"ssh/issue/{name}", key_type="ed25519")).data for name in references]
+        with pytest.raises(BadRequest, match="unable to find issuer"):
+            await node.request("update", "ssh/issue/dsa", key_type="ed25519")
+    assert [data["issuer_id"] for data in issued] == ["id-main"] * 3 + ["id-other"] * 2
+    assert sorted(list_reasons(node.report)) == ["ssh/issuer/dsa", "totp/keys/md5", "totp/keys/skewed"]
+    assert list(list_reasons(node.report, "changed")) == ["ssh/roles/dsa", "totp/code"]
 
 
 def test_invalid_ssh_roles_dynamic_leases_and_a_mount_with_an_unknown_default_are_omitted(tmp_path):
