@@ -27,6 +27,8 @@ from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
+from strongroom_node.external_keys import records as external_key_records
+from strongroom_node.external_keys.service import ExternalKeyService
 from strongroom_node.identity.carried_lockouts import CarriedLockouts
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.store import IdentityStore
@@ -79,6 +81,7 @@ class Components:
     events: ScopedEventSender
     usage: NamespaceUsage
     sync: sync_store.SyncStore
+    external_keys: ExternalKeyService
     hold: TakeoverHold
     _node: NodeServices | None
 
@@ -121,6 +124,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens, wrapping)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
+    router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_held)
@@ -161,6 +165,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         events=services.events,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
+        external_keys=services.external_keys,
         hold=node.hold,
         _node=node if namespace.is_root else None,
     )
@@ -179,6 +184,13 @@ def _build_engine_services(
     """Construct the services that a namespace's engines may use."""
     tasks = TaskStore(index, node.now)
     sync_views = (scope.view(sync_store.PREFIX), node.barrier.view(sync_store.PREFIX))
+    connections = ExternalSystems(node.metrics, node.now, is_tenant=not tokens.namespace.is_root)
+    external_keys = ExternalKeyService(
+        scope.view(external_key_records.PREFIX),
+        node.config.pkcs11_libraries,
+        lambda name: connections.get_system(mounts.all()["sys/"], name),
+        node.closing_engines,
+    )
     return EngineServices(
         now=node.now,
         mounts=mounts,
@@ -191,7 +203,8 @@ def _build_engine_services(
         intents=IntentStore(scope, index, tokens, node.now, node.require_primary, node.hold.require_no_hold),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
-        connections=ExternalSystems(node.metrics, node.now, is_tenant=not tokens.namespace.is_root),
+        connections=connections,
+        external_keys=external_keys,
         acl_resolver=acl_resolver,
         namespace=tokens.namespace,
         hold=node.hold,

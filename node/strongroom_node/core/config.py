@@ -37,3 +37,4 @@ class CoreConfig:
     tracks_usage: bool = True
     undo_window: float = 0.0
     plugin_settings: HostSettings = field(default_factory=HostSettings)
+    pkcs11_libraries: dict[str, str] = field(default_factory=dict)

@@ -1,7 +1,7 @@
 """The narrow interface through which engines access the core."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.deprecation import renamed_parameters
@@ -12,6 +12,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret, WrapInfo
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.transaction import Transaction
+
+if TYPE_CHECKING:
+    from strongroom_node.sdk.external_keys import ExternalKeys
 
 T = TypeVar("T")
 
@@ -53,6 +56,10 @@ class SystemView(Protocol):
     @property
     def events(self) -> EventSender:
         """Return the sender of the mount's events."""
+
+    @property
+    def external_keys(self) -> "ExternalKeys":
+        """Return the keys in HSMs and KMSs that the mount has a grant for. See `sdk/external_keys.py`."""
 
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest unless the mount may act as the node, which only mounts of the root namespace may.

@@ -9,6 +9,7 @@ from strongroom_node.system import (
     capabilities,
     config,
     connections,
+    external_keys,
     internal,
     leases,
     locked_users,
@@ -63,6 +64,7 @@ PATHS: tuple[Path, ...] = (
     *undo.PATHS,
     *undo_snapshot.PATHS,
     *sync.PATHS,
+    *external_keys.PATHS,
     *leases.PATHS,
     *lease_owners.PATHS,
     *wrapping.PATHS,
@@ -100,6 +102,12 @@ PATHS: tuple[Path, ...] = (
 TENANT_PATHS: tuple[Path, ...] = tuple(path for path in PATHS if path.in_namespaces)
 
 
+async def _run_periodic_work(engine: SystemEngine) -> float:
+    next_time = await trash.erase_expired_mounts(engine)
+    await external_keys.probe_configs(engine)
+    return next_time
+
+
 def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState) -> EngineType:
     """Declare the `sys/` engine type for one namespace. `core` is None in a worker, and only root's engine gets it."""
     is_root = runtime.components.namespace.is_root
@@ -108,8 +116,9 @@ def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: 
         summary="Endpoints for control, policy and debugging.",
         create=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
         paths=PATHS if is_root else TENANT_PATHS,
-        periodic=trash.erase_expired_mounts,
-        periodic_on_hold=trash.erase_expired_mounts,
+        periodic=_run_periodic_work,
+        periodic_on_hold=_run_periodic_work,
+        connections=lambda engine: engine.components.external_keys.list_connection_names(),
         tasks=(sync.TASK,),
         built_in_mount_only=True,
     )

@@ -44,7 +44,8 @@ class ExternalSystem:
     ) -> None:
         self.state, self.since, self.error = "unused", 0.0, ""
         self.requests_waiting = 0
-        self._display_name = f'{mount.type} "{name or mount.path}"'
+        kind = "the HSM or KMS" if mount.type == "system" else mount.type  # `sys/` owns the external keys
+        self._display_name = f'{kind} "{name or mount.path}"'
         self._labels = (
             {"connection": "", "mount": TENANT_MOUNTS} if is_tenant else {"connection": name, "mount": mount.path}
         )

@@ -107,6 +107,8 @@ class Router:
         self._loaded_mounts: dict[str, Mount] | None = None
         self._longest_path_length = 0
         """The length of the longest mount path, which bounds the prefix search."""
+        self.on_all_closed: list[Callable[[], None]] = []
+        """Callbacks that release what the engines share, whenever every engine is closed."""
         self._routes: dict[str, Route] = {}
         self._tables = tables
         self._close_tasks = close_tasks
@@ -191,6 +193,9 @@ class Router:
         for path in tuple(self._routes) if paths is None else paths:
             if (route := self._routes.pop(path, None)) is not None:
                 close_in_background(route.engine, path, self._close_tasks)
+        if paths is None:
+            for callback in self.on_all_closed:
+                callback()
 
     async def close(self) -> None:
         """Close every engine and create none until `reopen`. In the meantime, routing raises Sealed."""

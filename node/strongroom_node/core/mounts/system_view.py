@@ -15,6 +15,7 @@ from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
+from strongroom_node.external_keys.service import ExternalKeyService, MountExternalKeys
 from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
@@ -53,6 +54,7 @@ class EngineServices:
     hold: TakeoverHold
     wrapping: ResponseWrapper
     external_plugins: ExternalCatalog
+    external_keys: ExternalKeyService
     events: ScopedEventSender
 
 
@@ -66,6 +68,12 @@ class MountSystemView:
         self.namespace = services.namespace
         self.external_plugins = services.external_plugins
         self.events = services.events.for_mount(mount)
+
+    @property
+    def external_keys(self) -> MountExternalKeys:
+        """Return the external keys that the mount has a grant for."""
+        get_mount = partial(self._services.mounts.get_by_accessor, self._mount.accessor)
+        return MountExternalKeys(self._services.external_keys, self, get_mount)
 
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest outside the root namespace."""

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.web import WebFailed, WebResponse, send_request
+from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
@@ -36,44 +36,64 @@ class TransitRequestRejected(SealError):
     """The server rejected the request with status 400. The meaning depends on the operation."""
 
 
-class TransitClient:
-    """Opens one connection per request. Requests are rare, so none needs to be kept alive or closed later."""
+class TransitNotFound(SealRefused):
+    """The server has no such mount or key."""
 
-    def __init__(self, settings: TransitSettings) -> None:
+
+class TransitOperationFailed(SealUnavailable):
+    """The server returned 500, which Vault and OpenBao also do for some invalid input."""
+
+
+class TransitClient:
+    """The client of the seal and of external keys."""
+
+    def __init__(
+        self, settings: TransitSettings, web: WebClient | None = None, bytes_max: int = RESPONSE_BYTES_MAX
+    ) -> None:
+        """Create the client. Without `web`, each request has its own connection, and nothing needs to be closed."""
         self._settings = settings
+        self._web = web or WebClient(is_pooled=False)
+        self._bytes_max = bytes_max
+
+    async def get(self, path: str) -> TransitResponse:
+        """Send a GET, like `post`."""
+        return await self._call(path, None)
 
     async def post(self, path: str, body: dict[str, Any]) -> TransitResponse:
         """Send a POST to a path below `/v1/`. Raises SealUnavailable, SealRefused or TransitRequestRejected.
 
         Errors contain neither the address nor the token. Their cause is suppressed, because it might.
         """
+        return await self._call(path, body)
+
+    async def _call(self, path: str, body: dict[str, Any] | None) -> TransitResponse:
         settings = self._settings
         url = f"{settings.address}/v1/{path}"
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
-                response = await self._post(url, body)
+                response = await self._send(url, body)
                 if response.status in _REDIRECTS:  # e.g. standby to active; followed once, with the same scheme
                     target = response.headers.get("location", "")
                     if not target.startswith(url.partition("://")[0] + "://"):
                         raise SealUnavailable("a redirect of the server leads elsewhere")
-                    response = await self._post(target, body)
+                    response = await self._send(target, body)
         except TimeoutError:
             raise SealUnavailable(f"no response in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
         except WebFailed as error:
             raise SealUnavailable(str(error)) from None
         return self._read(response.status, response.body)
 
-    async def _post(self, url: str, body: dict[str, Any]) -> WebResponse:
+    async def _send(self, url: str, body: dict[str, Any] | None) -> WebResponse:
         settings = self._settings
-        return await send_request(
-            "POST",
+        return await self._web.send_request(
+            "GET" if body is None else "POST",
             url,
             headers=self._build_headers(),
-            body=msgspec.json.encode(body),
+            body=None if body is None else msgspec.json.encode(body),
             tls=settings.tls,
             server_name=settings.tls_server_name,
             seconds=CALL_TIMEOUT_SECONDS,
-            bytes_max=RESPONSE_BYTES_MAX,
+            bytes_max=self._bytes_max,
         )
 
     def _build_headers(self) -> dict[str, str]:
@@ -103,7 +123,9 @@ class TransitClient:
             case 403:
                 raise SealRefused("permission denied: the token has expired, or its policies do not allow it")
             case 404:
-                raise SealRefused("the server has no transit engine at mount_path")
+                raise TransitNotFound("the server has no transit engine at mount_path")
+            case 500:
+                raise TransitOperationFailed(message)
             case _ if status >= 500 or status in _BUSY:
                 raise SealUnavailable(message)
         raise SealRefused(message)

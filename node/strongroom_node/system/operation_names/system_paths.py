@@ -22,6 +22,14 @@ sys/config/ui/headers get=ui-headers-list
 sys/config/ui/headers/{} delete=ui-headers-delete-configuration get=ui-headers-read-configuration
   post=ui-headers-configure
 sys/decode-token post=decode
+sys/external-keys/configs get=external-keys-list-configs
+sys/external-keys/configs/{} delete=external-keys-delete-configs get=external-keys-read-configs
+  patch=external-keys-patch-configs post=external-keys-write-configs
+sys/external-keys/configs/{}/keys get=external-keys-list-keys
+sys/external-keys/configs/{}/keys/{} delete=external-keys-delete-keys get=external-keys-read-keys
+  patch=external-keys-patch-keys post=external-keys-write-keys
+sys/external-keys/configs/{}/keys/{}/grants get=external-keys-list-grants
+sys/external-keys/configs/{}/keys/{}/grants/{} delete=external-keys-delete-grants post=external-keys-write-grants
 sys/generate-root/attempt delete=root-token-generation-cancel get=root-token-generation-read-progress
   post=root-token-generation-initialize
 sys/generate-root/update post=root-token-generation-update

@@ -11,7 +11,13 @@ from support.servers.server import free_port
 
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit import client as client_module
-from strongroom_node.seals.transit.client import RESPONSE_BYTES_MAX, TransitClient, TransitRequestRejected
+from strongroom_node.seals.transit.client import (
+    RESPONSE_BYTES_MAX,
+    TransitClient,
+    TransitNotFound,
+    TransitOperationFailed,
+    TransitRequestRejected,
+)
 from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
@@ -56,12 +62,12 @@ async def test_post_sends_the_token_and_namespace_and_returns_the_data(server):
         (400, TransitRequestRejected),
         (401, SealRefused),
         (403, SealRefused),
-        (404, SealRefused),
+        (404, TransitNotFound),
         (405, SealRefused),
         (412, SealUnavailable),
         (429, SealUnavailable),
         (473, SealUnavailable),
-        (500, SealUnavailable),
+        (500, TransitOperationFailed),
         (502, SealUnavailable),
         (503, SealUnavailable),
         (418, SealRefused),

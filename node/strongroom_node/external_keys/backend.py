@@ -1,0 +1,131 @@
+"""The calls to one configured HSM or KMS, with a deadline, a limit on concurrency and verified signatures."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+from cryptography.exceptions import InvalidSignature
+
+from strongroom_node.external_keys.provider import (
+    KeyClient,
+    Provider,
+    ProviderContext,
+    parse_settings,
+    translate_client_errors,
+)
+from strongroom_node.external_keys.signatures import build_signing_input, verify_signature
+from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
+from strongroom_node.sdk.external_keys import ExternalKeyReplaced, ExternalPublicKey, SignatureScheme
+from strongroom_node.sdk.system import SystemView
+
+CALL_TIMEOUT_SECONDS: Final = 10.0
+"""Covers a login and one operation. A smart card needs a few seconds, and a KMS some milliseconds."""
+
+QUEUE_TIMEOUT_SECONDS: Final = 10.0
+"""How long a call waits for its turn. With the call itself, this is well within a client's usual timeout of 60 s."""
+
+INLINE_BYTES_MAX: Final = 64 << 10
+"""Longer data is hashed in a thread. Hashing this much takes less time than the switch to a thread."""
+
+
+class KeyBackend:
+    """The client of one version of a configuration. Each method takes the stored values of a key."""
+
+    def __init__(
+        self, name: str, provider: Provider, client: KeyClient, system: SystemView, track: Callable[[], Connection]
+    ) -> None:
+        """Wrap a client. `track` returns the current health tracker of the configuration."""
+        self._name = name
+        self._provider = provider
+        self._client = client
+        self._system = system
+        self._track = track
+        self._slots = asyncio.Semaphore(provider.concurrent_calls_max)
+
+    async def fetch_public_key(self, values: dict[str, Any]) -> ExternalPublicKey | None:
+        """Return a key's public key, or None for a symmetric key."""
+        async with self._call("public_key"):
+            return await self._client.fetch_public_key(parse_settings(self._provider.key_fields, values))
+
+    async def sign(
+        self, values: dict[str, Any], public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme
+    ) -> bytes:
+        """Return a signature that `public_key` has verified. Raises ExternalKeyReplaced."""
+        if len(data) <= INLINE_BYTES_MAX:
+            signing_input = build_signing_input(public_key, data, scheme)
+        else:
+            signing_input = await self._system.run_blocking(build_signing_input, public_key, data, scheme)
+        try:
+            async with self._call("sign"):
+                signature = await self._client.sign(parse_settings(self._provider.key_fields, values), signing_input)
+            await self._system.run_blocking(verify_signature, signing_input, signature)
+        except InvalidSignature:
+            await self._require_same_key(values, public_key)
+            reason = "its signature is invalid; the key may be restricted to another hash or padding"
+            raise UpstreamFailed(self._add_name(reason)) from None
+        except (BadRequest, UpstreamFailed):  # a key of another type rejects the algorithm
+            await self._require_same_key(values, public_key)
+            raise
+        return signature
+
+    async def encrypt(self, values: dict[str, Any], plaintext: bytes, associated_data: bytes) -> bytes:
+        """Encrypt with a key."""
+        async with self._call("encrypt"):
+            key = parse_settings(self._provider.key_fields, values)
+            return await self._client.encrypt(key, plaintext, associated_data)
+
+    async def decrypt(self, values: dict[str, Any], ciphertext: bytes, associated_data: bytes) -> bytes:
+        """Decrypt with a key."""
+        async with self._call("decrypt"):
+            key = parse_settings(self._provider.key_fields, values)
+            return await self._client.decrypt(key, ciphertext, associated_data)
+
+    async def close(self) -> None:
+        """Close the client's connections."""
+        await self._client.close()
+
+    async def _require_same_key(self, values: dict[str, Any], public_key: ExternalPublicKey) -> None:
+        current_key = await self.fetch_public_key(values)
+        if type(current_key) is not type(public_key) or current_key != public_key:
+            reason = "the key was replaced by another one under the same name; restore it, or use a new reference"
+            raise ExternalKeyReplaced(self._add_name(reason))
+
+    @asynccontextmanager
+    async def _call(self, operation: str) -> AsyncIterator[None]:
+        connection = self._track()
+        connection.require()
+        with connection.track_waiting():
+            try:
+                async with asyncio.timeout(QUEUE_TIMEOUT_SECONDS):
+                    await self._slots.acquire()
+            except TimeoutError:
+                raise Unavailable(self._add_name("it is too slow for the number of requests")) from None
+        try:
+            with connection.track_call(operation), translate_client_errors():
+                async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
+                    yield
+        except (BadRequest, SystemRejected, UpstreamFailed) as error:
+            error_type = next(kind for kind in (BadRequest, SystemRejected, UpstreamFailed) if isinstance(error, kind))
+            raise error_type(self._add_name(error.messages[0])) from None
+        finally:
+            self._slots.release()
+
+    def _add_name(self, reason: str) -> str:
+        return f'the HSM or KMS "{self._name}": {reason}'
+
+
+async def create_client(provider: Provider, values: dict[str, Any], context: ProviderContext) -> KeyClient:
+    """Validate the values of a configuration, and create its client. Raises BadRequest."""
+    settings = parse_settings(provider.config_fields, values)
+    return await context.system.run_blocking(provider.create_client, settings, context)
+
+
+async def check_login(client: KeyClient) -> None:
+    """Verify the credentials of a configuration that is not stored yet, and so has no health tracker."""
+    try:
+        with translate_client_errors():
+            await asyncio.wait_for(client.check_login(), CALL_TIMEOUT_SECONDS)
+    except TimeoutError:
+        raise Unavailable(f"no response from the HSM within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None

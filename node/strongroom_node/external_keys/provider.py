@@ -1,0 +1,89 @@
+"""The interface of a provider, which is the client of one kind of HSM or KMS."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeAlias
+
+from strongroom_node.external_keys.signatures import SigningInput
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.external_keys import ExternalPublicKey
+from strongroom_node.sdk.fields import Field, coerce_fields
+from strongroom_node.sdk.system import SystemView
+from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
+
+Settings: TypeAlias = Mapping[str, Any]
+"""The value or the default of every declared field of a configuration or a key."""
+
+
+class KeyClient(Protocol):
+    """The client of one configuration. Its caller enforces the deadline, and verifies signatures.
+
+    Raise SystemUnreachable only for what concerns all keys, because further calls then fail fast. An input that the HSM
+    rejects is a BadRequest, or one caller could interrupt all others. Rejected credentials are SystemRejected.
+    """
+
+    async def check_login(self) -> None:
+        """Verify the credentials, if that is possible without a key."""
+
+    async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
+        """Return the public key, or None for a symmetric key. Raises BadRequest if the key does not exist."""
+
+    async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
+        """Return the signature, in DER for ECDSA."""
+
+    async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
+        """Return the ciphertext, including its nonce."""
+
+    async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
+        """Return the plaintext."""
+
+    async def close(self) -> None:
+        """Close idle connections. Calls in flight complete."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderContext:
+    """What a client may use of the node. `pkcs11_libraries` are the paths in the server's configuration, by name."""
+
+    system: SystemView
+    pkcs11_libraries: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Provider:
+    """A provider's declaration: `PROVIDER` in its module."""
+
+    config_fields: Mapping[str, Field]
+    key_fields: Mapping[str, Field]
+    create_client: Callable[[Settings, ProviderContext], KeyClient]
+    """Runs in a thread, and calls no HSM. Raises BadRequest for invalid settings."""
+    concurrent_calls_max: int = 32
+    """For each configuration and process. At 20 ms a call, this exceeds the default quota of every cloud."""
+
+
+def parse_settings(fields: Mapping[str, Field], values: dict[str, Any]) -> Settings:
+    """Convert the values of a configuration or a key, and add the defaults. Raises BadRequest."""
+    if unknown := sorted(values.keys() - fields.keys()):
+        raise BadRequest(f"invalid keys: {', '.join(unknown)[:200]}; the plugin accepts {', '.join(fields)}")
+    settings = {name: field.default for name, field in fields.items()} | coerce_fields(fields, values)
+    for name, field in fields.items():
+        if field.required and not settings[name]:
+            raise BadRequest(f"missing required parameter '{name}'")
+    return settings
+
+
+@contextmanager
+def translate_client_errors() -> Iterator[None]:
+    """Translate the errors of the clients that providers share with the seals into those of `KeyClient`."""
+    try:
+        yield
+    except SealUnavailable as error:
+        raise SystemUnreachable(str(error)) from None
+    except SealRefused as error:
+        raise SystemRejected(str(error)) from None
+    except SealError as error:
+        raise BadRequest(str(error)) from None
+    except CloudError as error:
+        raise (SystemRejected if error.status in {401, 403} else BadRequest)(*error.messages) from None

@@ -1,0 +1,186 @@
+"""The `transit` provider: keys in the transit engine of Strongroom, Vault or OpenBao."""
+
+import ssl
+from collections.abc import Callable
+from typing import Any, Final
+from urllib.parse import quote
+
+from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
+
+from strongroom_client.common.tls import Verification, create_client_context
+from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
+from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
+from strongroom_node.sdk.crypto.certificates import load_certificate, parse_pem_blocks, trust_certificates
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.external_keys import ExternalPublicKey
+from strongroom_node.sdk.fields import Bool, Int, Text
+from strongroom_node.sdk.names.validation import is_name
+from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
+from strongroom_node.sdk.web import WebClient, parse_base_url
+from strongroom_node.seals.transit.client import TransitClient, TransitNotFound, TransitOperationFailed
+from strongroom_node.seals.transit.settings import TransitSettings
+from strongroom_storage.seal.errors import SealRefused
+
+RESPONSE_BYTES_MAX: Final = 2 << 20
+"""Holds the base64 of a plaintext of 1 MiB, and the description of a key with hundreds of versions."""
+
+_RAW_KEY_TYPES: Final[dict[str, Callable[[bytes], ExternalPublicKey]]] = {
+    "ed25519": ed25519.Ed25519PublicKey.from_public_bytes,
+    "mldsa-44": mldsa.MLDSA44PublicKey.from_public_bytes,
+    "mldsa-65": mldsa.MLDSA65PublicKey.from_public_bytes,
+    "mldsa-87": mldsa.MLDSA87PublicKey.from_public_bytes,
+}
+_INVALID_RESPONSE: Final = "the response is not a valid transit response"
+
+
+class TransitKeyClient:
+    """Calls one transit mount over pooled connections. It does not renew its token."""
+
+    def __init__(self, settings: Settings, _context: ProviderContext) -> None:
+        try:
+            address = parse_base_url(settings["address"])
+        except ValueError as error:
+            raise BadRequest(f"address is {error}") from None
+        mount_path = settings["mount_path"].strip("/") or "transit"
+        if {".", ".."}.intersection(mount_path.split("/")):
+            raise BadRequest("mount_path is not the path of a mount")
+        for name in ("token", "namespace"):
+            if not settings[name].isascii() or not settings[name].isprintable():  # both are sent as HTTP headers
+                raise BadRequest(f"{name} must be printable ASCII")
+        server = TransitSettings(
+            address=address,
+            mount_path=mount_path,
+            key_name="",
+            token=settings["token"],
+            namespace=settings["namespace"].strip("/"),
+            tls=_build_tls_context(settings) if address.lower().startswith("https:") else None,
+            tls_server_name=settings["tls_server_name"],
+        )
+        self._mount_path = quote(mount_path)
+        self._web = WebClient()
+        self._client = TransitClient(server, self._web, RESPONSE_BYTES_MAX)
+
+    async def check_login(self) -> None:
+        """Do nothing: the token may be restricted to its keys."""
+
+    async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
+        """Read the key. If that is denied, export its public key, which a policy written for OpenBao allows."""
+        version = str(key["version"])
+        try:
+            data = await self._call("keys", key)
+        except SealRefused:
+            data = await self._call("export/public-key", key, suffix=f"/{version}")
+        versions = data.get("keys")
+        if not isinstance(versions, dict) or version not in versions:
+            raise BadRequest(f'the key "{key["name"]}" has no version {version}')
+        entry = versions[version]
+        text = entry.get("public_key") if isinstance(entry, dict) else entry
+        if not isinstance(text, str):
+            return None
+        try:
+            if (load_raw := _RAW_KEY_TYPES.get(str(data.get("type")))) is not None:
+                return load_raw(decode_base64(text))
+            return load_der_public_key(parse_pem_blocks(text)[0].der)
+        except (ValueError, IndexError):
+            raise UpstreamFailed(_INVALID_RESPONSE) from None
+
+    async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
+        """Sign the digest, or the message if the key needs it or has `disable_prehashing`."""
+        is_prehashed = signing_input.hash is not None and not key["disable_prehashing"]
+        data = signing_input.digest if is_prehashed else signing_input.message
+        if data is None:
+            raise BadRequest("pre-hashing is disabled")
+        body = {"input": encode_base64(data), "prehashed": is_prehashed, "key_version": key["version"]}
+        if signing_input.hash is not None:
+            name = signing_input.hash.name
+            body["hash_algorithm"] = name if name == "sha1" or "-" in name else f"sha2-{name[3:]}"
+        if signing_input.pss_salt_bytes is not None:
+            body |= {"signature_algorithm": "pss", "salt_length": str(signing_input.pss_salt_bytes)}
+        elif signing_input.is_rsa:
+            body["signature_algorithm"] = "pkcs1v15"
+        return _decode_field(await self._call("sign", key, body), "signature", _build_prefix(key))
+
+    async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
+        """Return the ciphertext without its prefix, as OpenBao does."""
+        body = {"plaintext": encode_base64(plaintext), "key_version": key["version"]}
+        data = await self._call("encrypt", key, body | _encode_associated_data(associated_data))
+        return _decode_field(data, "ciphertext", _build_prefix(key))
+
+    async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
+        """Decrypt with the configured version."""
+        body = {"ciphertext": _build_prefix(key) + encode_base64(ciphertext)}
+        data = await self._call("decrypt", key, body | _encode_associated_data(associated_data))
+        return _decode_field(data, "plaintext")
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._web.close()
+
+    async def _call(
+        self, operation: str, key: Settings, body: dict[str, Any] | None = None, *, suffix: str = ""
+    ) -> dict[str, Any]:
+        if not is_name(key["name"]):
+            raise BadRequest("name is not the name of a transit key")
+        path = f"{self._mount_path}/{operation}/{key['name']}{suffix}"
+        try:
+            response = await (self._client.get(path) if body is None else self._client.post(path, body))
+        except TransitNotFound:
+            raise BadRequest(f'the server has no key "{key["name"]}" at mount_path') from None
+        except TransitOperationFailed as error:
+            raise BadRequest(str(error)) from None
+        return response.data or {}
+
+
+def _build_prefix(key: Settings) -> str:
+    return f"vault:v{key['version']}:"
+
+
+def _encode_associated_data(associated_data: bytes) -> dict[str, str]:
+    return {"associated_data": encode_base64(associated_data)} if associated_data else {}
+
+
+def _decode_field(data: dict[str, Any], name: str, prefix: str = "") -> bytes:
+    text = data.get(name)
+    try:
+        if isinstance(text, str) and text.startswith(prefix):
+            return decode_base64(text.removeprefix(prefix))
+    except ValueError:
+        pass
+    raise UpstreamFailed(_INVALID_RESPONSE)
+
+
+def _build_tls_context(settings: Settings) -> ssl.SSLContext:
+    ca, certificate, key = (settings[f"tls_{name}_bytes"] for name in ("ca_cert", "client_cert", "client_key"))
+    if bool(certificate) != bool(key):
+        raise BadRequest("tls_client_cert_bytes and tls_client_key_bytes belong together")
+    verification = Verification.NONE if settings["tls_skip_verify"] else Verification.FULL
+    try:
+        context = create_client_context(verification, has_own_cas=bool(ca))
+        if ca and verification is Verification.FULL:
+            trust_certificates(context, ca)
+        if certificate:
+            load_certificate(context, certificate, key)
+    except (OSError, ValueError):
+        raise BadRequest("a TLS certificate or key is not valid PEM, or they do not match") from None
+    return context
+
+
+PROVIDER: Final = Provider(
+    config_fields={
+        "address": Text("URL of the server.", default="https://127.0.0.1:8200"),
+        "token": Text("Token for the server.", required=True, secret=True),
+        "namespace": Text("Namespace of the mount.", default=""),
+        "mount_path": Text("Path of the transit engine.", default="transit"),
+        "tls_server_name": Text("Name in the server's certificate.", default=""),
+        "tls_skip_verify": Bool("Accept any certificate.", default=False),
+        "tls_ca_cert_bytes": Text("CAs of the server, in PEM.", default=""),
+        "tls_client_cert_bytes": Text("Client certificate, in PEM.", default=""),
+        "tls_client_key_bytes": Text("Key of the client certificate, in PEM.", default="", secret=True),
+    },
+    key_fields={
+        "name": Text("Name of the transit key.", required=True),
+        "version": Int("Version of the transit key.", required=True),
+        "disable_prehashing": Bool("Send whole messages instead of digests.", default=False),
+    },
+    create_client=TransitKeyClient,
+)

@@ -1,0 +1,149 @@
+"""The external keys of one namespace, and a mount's access to them."""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.external_keys.records import CONFIGS, KEYS, PREFIX, KeyMapping, ProviderConfig, parse_reference
+from strongroom_node.external_keys.registry import load_provider
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
+from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.system import SystemView
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.external_keys.backend import KeyBackend
+    from strongroom_node.external_keys.provider import KeyClient
+    from strongroom_node.sdk.external_keys import ExternalPublicKey, SignatureScheme
+
+_BACKEND_MODULE: Final = "strongroom_node.external_keys.backend"
+
+
+class ExternalKeyService:
+    """The records of a namespace, and a cached client for each configuration that this process has used."""
+
+    def __init__(
+        self,
+        view: StorageView,
+        pkcs11_libraries: Mapping[str, str],
+        get_connection: Callable[[str], Connection],
+        close_tasks: BackgroundTasks,
+    ) -> None:
+        """Set up the service without reading anything. `get_connection` returns a health tracker by its name."""
+        self.view = view
+        self._pkcs11_libraries = pkcs11_libraries
+        self._get_connection = get_connection
+        self._close_tasks = close_tasks
+        self._backends: dict[str, tuple[tuple[int, ProviderConfig], KeyBackend]] = {}
+
+    def list_connection_names(self) -> list[str]:
+        """Return the names under which `sys/connections` and the metrics report the configurations."""
+        return [PREFIX + name for name in CONFIGS.names(self.view)]
+
+    async def create_client(self, config: ProviderConfig, system: SystemView) -> "KeyClient":
+        """Create a client that the caller must close. Raises BadRequest for an invalid configuration."""
+        provider = await load_provider(config.plugin)
+        await load(_BACKEND_MODULE)
+        from strongroom_node.external_keys.backend import create_client  # noqa: PLC0415 -- loaded by now
+        from strongroom_node.external_keys.provider import ProviderContext  # noqa: PLC0415 -- loaded by now
+
+        context = ProviderContext(system, self._pkcs11_libraries)
+        return await create_client(provider, config.values, context)
+
+    async def open_backend(self, name: str, system: SystemView) -> "KeyBackend":
+        """Return the backend of a configuration. Any write of the configuration replaces it. Raises BadRequest."""
+        config = CONFIGS.get(self.view, name)
+        if config is None:
+            raise BadRequest(f'config "{name}" does not exist')
+        version = self.view.index_of(CONFIGS.prefix + name), config
+        if name not in self._backends or self._backends[name][0] != version:
+            try:
+                provider = await load_provider(config.plugin)
+                client = await self.create_client(config, system)
+            except BadRequest as error:
+                raise BadRequest(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
+            from strongroom_node.external_keys.backend import KeyBackend  # noqa: PLC0415 -- loaded by now
+
+            # Concurrent callers must share one limit. The client that is dropped here has no connection yet.
+            if name not in self._backends or self._backends[name][0] != version:
+                self.close_backend(name)
+                track = partial(self._get_connection, PREFIX + name)
+                self._backends[name] = version, KeyBackend(PREFIX + name, provider, client, system, track)
+        return self._backends[name][1]
+
+    async def probe(self, name: str, system: SystemView) -> None:
+        """Call an HSM about its first key, so that its health is known even while no mount uses it."""
+        for key_name in self.view.list_page(f"{KEYS.prefix}{name}/", "", 1):
+            if (key := KEYS.get(self.view, f"{name}/{key_name}")) is not None:
+                with suppress(RequestError):  # the health tracker has recorded it
+                    await (await self.open_backend(name, system)).fetch_public_key(key.values)
+
+    def close_backend(self, name: str) -> None:
+        """Discard the client of a configuration, and close it in the background."""
+        if (cached := self._backends.pop(name, None)) is not None:
+            self._close_tasks.spawn(f"close {PREFIX}{name}", cached[1].close())
+
+    def close_backends(self) -> None:
+        """Discard all clients, and with them their credentials."""
+        for name in list(self._backends):
+            self.close_backend(name)
+
+
+class MountExternalKeys:
+    """Implements `sdk.external_keys.ExternalKeys`. `get_mount` returns the mount's current entry, or None."""
+
+    def __init__(self, service: ExternalKeyService, system: SystemView, get_mount: Callable[[], Mount | None]) -> None:
+        self._service = service
+        self._system = system
+        self._get_mount = get_mount
+
+    def require_grant(self, reference: str) -> None:
+        """Raise BadRequest unless the key is registered and the mount has a grant for it."""
+        self._require_key(reference)
+
+    async def fetch_public_key(self, reference: str) -> "ExternalPublicKey | None":
+        """Return the current public key, or None for a symmetric key."""
+        backend, values = await self._open(reference)
+        return await backend.fetch_public_key(values)
+
+    async def sign(
+        self, reference: str, public_key: "ExternalPublicKey", data: bytes, scheme: "SignatureScheme"
+    ) -> bytes:
+        """Return a signature that `public_key` has verified."""
+        backend, values = await self._open(reference)
+        return self._release_result(reference, await backend.sign(values, public_key, data, scheme))
+
+    async def encrypt(self, reference: str, plaintext: bytes, associated_data: bytes = b"") -> bytes:
+        """Encrypt in the HSM."""
+        backend, values = await self._open(reference)
+        return self._release_result(reference, await backend.encrypt(values, plaintext, associated_data))
+
+    async def decrypt(self, reference: str, ciphertext: bytes, associated_data: bytes = b"") -> bytes:
+        """Decrypt in the HSM."""
+        backend, values = await self._open(reference)
+        return self._release_result(reference, await backend.decrypt(values, ciphertext, associated_data))
+
+    async def _open(self, reference: str) -> tuple["KeyBackend", dict[str, Any]]:
+        key = self._require_key(reference)
+        return await self._service.open_backend(parse_reference(reference)[0], self._system), key.values
+
+    def _release_result(self, reference: str, result: bytes) -> bytes:
+        """Return a result, unless the grant was removed during the call, which may have taken seconds."""
+        self._require_key(reference)
+        return result
+
+    def _require_key(self, reference: str) -> KeyMapping:
+        key = KEYS.get(self._service.view, "/".join(parse_reference(reference)))
+        if key is None:
+            raise BadRequest(f'key "{reference}" does not exist')
+        mount = self._get_mount()
+        if mount is None:
+            raise BadRequest("the mount has been disabled")
+        if key.grants.get(mount.path) != mount.uuid:
+            detail = ": the grant is for an earlier mount at this path" if mount.path in key.grants else ""
+            raise BadRequest(f'mount "{mount.path}" is missing grant for key "{reference}"{detail}')
+        return key
