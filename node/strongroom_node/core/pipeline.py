@@ -227,7 +227,7 @@ class Pipeline:
         needs_sudo = declaration is not None and declaration.sudo
         request.is_allowed = decision.allowed and (decision.sudo or not needs_sudo)
         if not request.is_allowed:
-            raise PolicyDenied
+            await self._meet_conditions(request, decision, needs_sudo=needs_sudo)
         request.granting_policies = decision.granting_policies
         request.granting_namespaces = decision.granting_namespaces
         if decision.page_limit:
@@ -236,6 +236,17 @@ class Pipeline:
                 request.data = {**request.data, "limit": decision.page_limit}
         if route is None:
             raise build_no_route_error(request.path)
+
+    async def _meet_conditions(self, request: Request, decision: Decision, *, needs_sudo: bool) -> None:
+        """Raise PermissionDenied for a request that is not allowed, unless it only lacks approval or MFA."""
+        if not decision.is_conditional or (needs_sudo and not decision.sudo):
+            raise PolicyDenied
+        if decision.control_groups:
+            raise PolicyDenied
+        if decision.mfa_methods:  # MFA hook
+            raise PolicyDenied
+        request.met_conditions = decision.conditions
+        request.is_allowed = True
 
     # --- engine --------------------------------------------------------------------------------------
 

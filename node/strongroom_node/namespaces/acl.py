@@ -1,11 +1,13 @@
 """The ACL of an ancestor's token in a descendant namespace. Pure."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.permission import Decision, Permission
+from strongroom_node.policy.rules import ControlGroup
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.spelling import Spelling
@@ -35,21 +37,28 @@ class NestedACL(ACL):
     """The caller's policies in each namespace from its home down to the request's. Paths are relative to the latter.
 
     Each namespace's policies are evaluated separately. One of them must allow a request, and a `deny` in any wins.
+    The conditions of all apply.
     """
 
-    __slots__ = ("_caller_paths", "_combined", "layers")
+    __slots__ = ("_caller_paths", "_combined", "_has_conditions", "layers")
 
     def __init__(self, layers: tuple[ACLLayer, ...], caller_paths: frozenset[str]) -> None:
         """Combine the layers, which start with the caller's home. `caller_paths` declare `describes_caller`."""
         super().__init__(_NO_RULES)
         self.layers = layers
         self._caller_paths = caller_paths
+        self._has_conditions = any(layer.acl.has_conditions for layer in layers)
         self._combined: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
     @property
     def size_bytes(self) -> int:
         """Return the estimated memory of all rules."""
         return sum(layer.acl.size_bytes for layer in self.layers)
+
+    @property
+    def has_conditions(self) -> bool:
+        """Return whether any rule has a control group or MFA methods."""
+        return self._has_conditions
 
     def with_spelling(self, spelling: Spelling) -> ACL:
         """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
@@ -88,9 +97,36 @@ class NestedACL(ACL):
             if len(self._combined) >= COMBINED_MAX:
                 self._combined.clear()
             cached = self._combined[key] = self._combine(decisions), decisions  # keeps their IDs in use
+        if self._has_conditions and cached[0].allowed:
+            return self._add_conditions(cached[0], operation, path)
         return cached[0]
 
+    def _add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
+        groups: list[tuple[ControlGroup, Namespace]] = []
+        methods: list[tuple[str, Namespace]] = []
+        for layer in self.layers:
+            layer_groups, layer_methods = layer.acl.find_conditions(operation, self.qualify(layer, path))
+            groups += ((group, layer.namespace) for group in layer_groups)
+            methods += ((method, layer.namespace) for method in layer_methods)
+        return replace(
+            decision,
+            allowed=not (groups or methods),
+            control_groups=tuple(group for group, _ in groups),
+            control_group_namespaces=tuple(namespace for _, namespace in groups),
+            mfa_methods=tuple(method for method, _ in methods),
+            mfa_namespaces=tuple(namespace for _, namespace in methods),
+        )
+
+    def find_conditional_permissions(self, operation: Operation, path: str) -> list[tuple[str, Permission]]:
+        """Return each policy of any layer whose own deciding rule has conditions for an operation, with that rule."""
+        return [
+            entry
+            for layer in self.layers
+            for entry in layer.acl.find_conditional_permissions(operation, self.qualify(layer, path))
+        ]
+
     def _combine(self, decisions: list[Decision]) -> Decision:
+        """Combine the layers' decisions, as if no rule had conditions."""
         bits = 0
         for decision in decisions:
             bits |= decision.capability_bits
@@ -99,7 +135,7 @@ class NestedACL(ACL):
         granting_decisions = [
             (layer.namespace, decision)
             for layer, decision in zip(self.layers, decisions, strict=True)
-            if decision.allowed
+            if decision.allowed or decision.is_conditional
         ]
         return Decision(
             allowed=bool(granting_decisions),
@@ -181,6 +217,7 @@ def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int 
     for namespace, prefix, rules in layers:
         wrap_ttl = request.wrap_ttl
         decision = rules.check(request.operation, prefix + request.path, request.data, wrap_ttl, wrap_ttl > 0, fields)
-        if decision.allowed and (decision.sudo or not needs_sudo):
+        is_granted = decision.allowed or decision.is_conditional  # the pipeline has enforced the conditions
+        if is_granted and (decision.sudo or not needs_sudo):
             return namespace.path.count("/")
     return None

@@ -11,9 +11,13 @@ An ACL does no I/O. It is built once and checked many times. The deciding rule i
   the other rule.
 
 Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
+
+Conditions (control groups and MFA methods) are the exception. Each policy's own deciding rule contributes them, so that
+adding a policy to a token never lifts one. See ADR 0061.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node.policy import capability
@@ -21,7 +25,7 @@ from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.policy.capability import list_capabilities
 from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.permission import Decision, Permission
-from strongroom_node.policy.rules import Policy, ResolvedRule
+from strongroom_node.policy.rules import ControlGroup, Policy, ResolvedRule
 from strongroom_node.policy.segments import EXACT, Entry
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_rules
@@ -45,6 +49,7 @@ _HELP: Final = Decision(allowed=True)
 _NOT_ALLOWED: Final = Decision(allowed=False)
 _NO_DATA: Final[dict[str, Any]] = {}
 _NO_FIELDS: Final[dict[str, Field]] = {}
+_NO_POLICIES: Final[dict[str, "ACL"]] = {}
 _EMPTY_TABLE: Final = RuleTable(())
 
 
@@ -57,8 +62,10 @@ class ACL:
 
     __slots__ = (
         "_by_spelling",
+        "_conditional",
         "_denials",
         "_exact",
+        "_is_plain",
         "_own",
         "_own_exact",
         "_own_wildcards",
@@ -75,12 +82,16 @@ class ACL:
         denials: tuple[WildcardDenial, ...] = (),
         *,
         is_root: bool = False,
+        conditional: Mapping[str, "ACL"] = _NO_POLICIES,
     ) -> None:
+        """Combine the tables. `conditional` has the rules of each policy with conditions; `_build_acl` derives it."""
         self.is_root = is_root
         expiries = (shared.expires, own.expires, *(denial.expires for denial in denials))
         self.expires: float = min((expiry for expiry in expiries if expiry), default=0.0)
         """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
+        self._conditional = conditional
+        self._is_plain = not (denials or conditional)
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
         self._by_spelling: dict[Spelling, ACL] = {}
@@ -93,7 +104,16 @@ class ACL:
         denial_bytes = sum(
             _DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(denial.pattern) for denial in self._denials
         )
-        return _ACL_BYTES + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes
+        condition_bytes = sum(
+            acl.own_bytes if policy in self._shared.conditional else acl.size_bytes
+            for policy, acl in self._conditional.items()
+        )
+        return _ACL_BYTES + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes + condition_bytes
+
+    @property
+    def has_conditions(self) -> bool:
+        """Return whether any rule has a control group or MFA methods."""
+        return bool(self._conditional)
 
     @property
     def size_bytes(self) -> int:
@@ -121,10 +141,10 @@ class ACL:
 
     def compile_spelling(self, spelling: Spelling) -> "ACL":
         """Compile the ACL for a spelling without caching anything, so that a thread can do it."""
-        shared = self._shared.spellings.get(spelling) or self._shared.compile_spelling(spelling)
+        shared = self._shared.spellings.get(spelling) or self._shared.compile_spelling(spelling).index_conditions()
         own = self._own if self._own is _EMPTY_TABLE else self._own.compile_spelling(spelling, shared)
         denials = (WildcardDenial(spelling.canonicalize(denial.pattern), denial.expires) for denial in self._denials)
-        return ACL(shared, own, tuple(denials))
+        return _build_acl(shared, own, tuple(denials))
 
     def add_spelling(self, spelling: Spelling, acl: "ACL") -> "ACL":
         """Cache the result of `compile_spelling`, and return it."""
@@ -153,18 +173,49 @@ class ACL:
         if self.is_root:
             return _ROOT
         permission = self._own_exact.get(path) or self._exact.get(path)
-        if self._denials or path[-1:] == "/" or path[:1] == "/":
+        if not self._is_plain or path[-1:] == "/" or path[:1] == "/":
             permission = self.find_permission(operation, path)
+            if self._conditional and permission is not None and operation is not Operation.HELP:
+                decision = permission.decisions.get(operation) or permission.check(
+                    operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields
+                )
+                return self._add_conditions(decision, operation, path) if decision.allowed else decision
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:
             return _HELP if operation is Operation.HELP else _NOT_ALLOWED
-        decision = permission.decisions.get(operation)
-        if decision is not None:
-            return decision
+        cached_decision = permission.decisions.get(operation)
+        if cached_decision is not None:
+            return cached_decision
         if operation is Operation.HELP:
             return _HELP
         return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields)
+
+    def _add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
+        control_groups, mfa_methods = self.find_conditions(operation, path)
+        if not (control_groups or mfa_methods):
+            return decision
+        return replace(decision, allowed=False, control_groups=control_groups, mfa_methods=mfa_methods)
+
+    def find_conditions(self, operation: Operation, path: str) -> tuple[tuple[ControlGroup, ...], tuple[str, ...]]:
+        """Return the control groups and the MFA methods of an operation, whether or not a rule grants it."""
+        permissions = [permission for _, permission in self.find_conditional_permissions(operation, path)]
+        if not permissions:
+            return (), ()
+        groups = (group for permission in permissions for group in permission.select_control_groups(operation))
+        methods = (method for permission in permissions for method in permission.mfa_methods)
+        return tuple(dict.fromkeys(groups)), tuple(dict.fromkeys(methods))
+
+    def find_conditional_permissions(self, operation: Operation, path: str) -> list[tuple[str, Permission]]:
+        """Return each policy whose own deciding rule has conditions for an operation, with that rule."""
+        if operation is Operation.HELP:
+            return []
+        return [
+            (policy, permission)
+            for policy, acl in self._conditional.items()
+            if (permission := acl.find_permission(operation, path)) is not None
+            and (permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation)))
+        ]
 
     def find_permission(self, operation: Operation, path: str) -> Permission | None:
         """Return the deciding permission, taking leading and trailing slashes and open denials into account."""
@@ -226,6 +277,15 @@ class ACL:
         }
 
 
+def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[WildcardDenial, ...] = ()) -> ACL:
+    """Build an ACL that enforces the conditions in its tables. Those of `shared` must be indexed."""
+    conditional = {}
+    for policy in dict.fromkeys((*shared.conditional, *own.list_conditional_policies())):
+        base = shared.conditional.get(policy) or shared.select_policy(policy)
+        conditional[policy] = ACL(base, own.select_policy(policy, base) if own.rules else _EMPTY_TABLE)
+    return ACL(shared, own, denials, conditional=conditional or _NO_POLICIES)
+
+
 def _choose_list_rule(with_slash: Entry | None, without_slash: Entry | None) -> Entry | None:
     """Choose the rule that decides a LIST: the one for the path with its trailing slash, or the one without."""
     if with_slash is None or without_slash is None:
@@ -275,12 +335,12 @@ class PolicySet:
         shared = self._shared
         if shared is None or (shared.expires and now >= shared.expires):
             untemplated_rules = (resolved for resolved in _iter_rules(self._effective) if not resolved[2].is_templated)
-            shared = self._shared = RuleTable(untemplated_rules, now)
+            shared = self._shared = RuleTable(untemplated_rules, now).index_conditions()
         if not self.templated:
-            return ACL(shared)
+            return _build_acl(shared)
         rendered, denials = render_rules(self.templated, identity)
         denials = tuple(denial for denial in denials if not denial.expires or now < denial.expires)
-        return ACL(shared, RuleTable(rendered, now, shared), denials)
+        return _build_acl(shared, RuleTable(rendered, now, shared), denials)
 
 
 def compile_policies(policies: Iterable[Policy], now: float = 0.0, identity: IdentityContext | None = None) -> ACL:

@@ -3,11 +3,12 @@
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from itertools import zip_longest
 from typing import Any, Final
 
 from strongroom_node.policy import capability, parameters
 from strongroom_node.policy.parameters import Violation
-from strongroom_node.policy.rules import ParameterValues, PathRule
+from strongroom_node.policy.rules import ControlGroup, ParameterValues, PathRule
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation
@@ -27,6 +28,7 @@ class Decision:
     """The result of one ACL check."""
 
     allowed: bool
+    """False also if the request needs approval or MFA, so that code which knows neither denies it."""
     is_root: bool = False
     sudo: bool = False
     """Whether root-protected paths are also allowed."""
@@ -37,6 +39,33 @@ class Decision:
     """For LIST and SCAN: the maximum number of keys in the response; 0 for no limit."""
     granting_namespaces: tuple[Namespace, ...] = ()
     """The namespace of each granting policy; empty if all belong to the token's home."""
+    control_groups: tuple[ControlGroup, ...] = ()
+    """The approvals that the request needs. Each group has only the factors that control the operation."""
+    control_group_namespaces: tuple[Namespace, ...] = ()
+    """The namespace of the policy of each control group; empty if all belong to the token's home."""
+    mfa_methods: tuple[str, ...] = ()
+    """The MFA methods that the request must pass."""
+    mfa_namespaces: tuple[Namespace, ...] = ()
+    """The namespace of the policy of each MFA method; empty if all belong to the token's home."""
+
+    @property
+    def is_conditional(self) -> bool:
+        """Return whether the request is allowed once it has its approvals and has passed MFA, but not before."""
+        return bool(self.control_groups or self.mfa_methods)
+
+    @property
+    def conditions(self) -> frozenset[object]:
+        """Return the control groups and MFA methods, each with its namespace, as values to compare."""
+        return frozenset(
+            (
+                *zip_longest(self.control_groups, self.control_group_namespaces),
+                *zip_longest(self.mfa_methods, self.mfa_namespaces),
+            )
+        )
+
+    def is_allowed_with(self, met_conditions: frozenset[object]) -> bool:
+        """Return whether a request is allowed that has already met some `conditions`."""
+        return self.allowed or (self.is_conditional and self.conditions <= met_conditions)
 
     @property
     def capabilities(self) -> tuple[str, ...]:
@@ -61,6 +90,9 @@ class Permission:
     """The names of the granting policies, by capability bit."""
     decisions: dict[Operation, Decision] = field(default_factory=dict)
     """Cached decisions for operations to which no constraint applies."""
+    control_groups: tuple[ControlGroup, ...] = ()
+    mfa_methods: tuple[str, ...] = ()
+    """The conditions of the rules. `check` ignores them: the ACL collects them from each policy separately."""
 
     def copy(self) -> "Permission":
         """Return a copy into which more rules can be merged."""
@@ -90,12 +122,28 @@ class Permission:
         self.min_wrapping_ttl = _choose_lower_limit(self.min_wrapping_ttl, rule.min_wrapping_ttl)
         self.max_wrapping_ttl = _choose_lower_limit(self.max_wrapping_ttl, rule.max_wrapping_ttl)
         self.page_limit = int(_choose_lower_limit(self.page_limit, rule.page_limit))
+        if rule.control_group is not None:
+            self.control_groups += (rule.control_group,)
+        self.mfa_methods += rule.mfa_methods
+
+    def select_control_groups(self, operation: Operation) -> list[ControlGroup]:
+        """Return the control groups of an operation, with only the factors that control it.
+
+        A factor that controls a granted `sudo` applies to every operation, as any of them may use it.
+        """
+        bits = capability.REQUIRED[operation] | self.bits & capability.SUDO
+        return [
+            ControlGroup(factors, group.ttl)
+            for group in self.control_groups
+            if (factors := tuple(factor for factor in group.factors if factor.controlled_capabilities & bits))
+        ]
 
     def _deny_all(self) -> None:
         self.bits = capability.DENY
         self.allowed, self.denied, self.required, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
+        self.control_groups = self.mfa_methods = ()
 
     def estimate_bytes(self) -> int:
         """Estimate the memory of the permission. A table holds its pattern up to three times."""

@@ -63,6 +63,11 @@ class PathRule:
     """The event types, possibly with `*`, to which the `subscribe` capability applies."""
 
     @property
+    def has_conditions(self) -> bool:
+        """Return whether requests need approval or MFA."""
+        return self.control_group is not None or bool(self.mfa_methods)
+
+    @property
     def is_templated(self) -> bool:
         """Return whether the path depends on the caller's identity."""
         return "{{" in self.path

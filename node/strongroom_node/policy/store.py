@@ -39,6 +39,8 @@ __all__ = ["INLINE_CHARACTERS_MAX", "PolicyNotCompiled", "PolicyStore", "StoredP
 PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
 """About a thousand times the size of a typical password policy, which may be parsed again for each password."""
 
+_CONDITIONS_FORMAT: Final = 4
+"""Nodes that do not support this format ignore a rule's conditions, and would grant its capabilities at once."""
 
 _BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
 
@@ -112,6 +114,11 @@ class PolicyStore:
             raise BadRequest("policy name missing")
         if name in IMMUTABLE:
             raise BadRequest(f'cannot update "{name}" policy')
+        if not self._view.is_format_readable(_CONDITIONS_FORMAT) and any(rule.has_conditions for rule in policy.rules):
+            raise BadRequest(
+                f"control_group and mfa_methods need storage format {_CONDITIONS_FORMAT}, which not all nodes of this "
+                "cluster support yet: upgrade them first"
+            )
         await self._put_policy(name, text)
         return policy
 

@@ -9,6 +9,8 @@ from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.policy.segments import Entry, SegmentRules
 from strongroom_node.sdk.names.spelling import Spelling
 
+_DEFAULT_POLICY: Final = "default"
+
 _TABLE_BYTES: Final = 800
 _RULE_BYTES: Final = 100
 """The measured memory of an empty table, and of a rule's entry in it."""
@@ -27,6 +29,7 @@ class RuleTable:
         "_patterns",
         "_prefixes",
         "_segments",
+        "conditional",
         "exact",
         "expires",
         "rules",
@@ -55,6 +58,8 @@ class RuleTable:
                     base_patterns[path].copy() if path in base_patterns else Permission(path)
                 )
             permission.merge(rule, policy)
+        self.conditional: dict[str, RuleTable] = {}
+        """The result of `select_policy` for each policy with conditions, once `index_conditions` has run."""
         self.exact: dict[str, Permission] = {}
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}
@@ -74,6 +79,23 @@ class RuleTable:
         """The estimated memory of the table, without `spellings` and the parsed policies."""
         self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
         self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
+
+    def index_conditions(self) -> "RuleTable":
+        """Fill `conditional`, and return this table."""
+        self.conditional = {policy: self.select_policy(policy) for policy in self.list_conditional_policies()}
+        self.size_bytes += sum(table.size_bytes for table in self.conditional.values())
+        return self
+
+    def list_conditional_policies(self) -> list[str]:
+        """Return the names of the policies that have a rule with a control group or MFA methods."""
+        return list(dict.fromkeys(policy for policy, _, rule in self.rules if rule.has_conditions))
+
+    def select_policy(self, policy: str, base: "RuleTable | None" = None) -> "RuleTable":
+        """Compile the rules that decide whether a policy's conditions apply: its own, and those of `default`.
+
+        Without the latter, a condition on `*` would also apply to the token's own lookup, renewal and unwrapping.
+        """
+        return RuleTable((resolved for resolved in self.rules if resolved[0] in (policy, _DEFAULT_POLICY)), base=base)
 
     def compile_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
         """Compile the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""

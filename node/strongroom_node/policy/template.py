@@ -87,14 +87,17 @@ def render_rules(
     """Render templated rules for a caller.
 
     As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
-    is dropped, and a deny rule matches any segment in that position.
+    is dropped, and a deny rule matches any segment in that position. A rule with conditions then denies too, because a
+    broader rule would grant without them.
     """
     rendered: list[ResolvedRule] = []
     denials: list[WildcardDenial] = []
     for policy, text, rule in rules:
         if (path := render_template(text, identity, PATH_METACHARACTERS)) is not None:
             rendered.append((policy, path, rule))
-        elif rule.capabilities & capability.DENY and (pattern := render_with_placeholders(text, identity)) is not None:
+            continue
+        is_restriction = rule.capabilities & capability.DENY or rule.has_conditions
+        if is_restriction and (pattern := render_with_placeholders(text, identity)) is not None:
             denials.append(WildcardDenial(pattern, rule.expires))
     return rendered, tuple(denials)
 

@@ -169,6 +169,10 @@ class Request(Call):
     """On a secondary site: the entry of `token`, if that is the DR operation token and is valid for the path."""
     lease: LeaseTerms | None = None
     """For RENEW and REVOKE of a secret."""
+    met_conditions: frozenset[object] = frozenset()
+    """The control groups and MFA methods that the pipeline enforces for this request; see `Decision.conditions`."""
+    approval: Any = None
+    """State of the approval step, for a request that needs approval or that runs an approved one."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

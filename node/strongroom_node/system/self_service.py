@@ -8,7 +8,7 @@ from strongroom_node.sdk.request import Operation, Request
 
 
 async def authorize_self_service(components: Components, request: Request) -> ACL:
-    """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` for the request's path.
+    """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` or conditions for the request's path.
 
     The pipeline does not count a use on such paths, so a limited-use token could call them forever and is rejected.
     """
@@ -17,7 +17,8 @@ async def authorize_self_service(components: Components, request: Request) -> AC
     if request.auth.num_uses:
         raise BadRequest(f"a token with limited uses cannot call {request.path}")
     acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-    if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
+    is_denied = acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY
+    if is_denied or acl.find_conditional_permissions(Operation.UPDATE, request.path):
         raise deny_request(request)
     return acl
 

@@ -119,7 +119,7 @@ class MountSystemView:
         acl = await self._services.acl_resolver.load_acl(request.auth, request.identity_policies)
         path, wrap_ttl = self._mount.path + relative, request.wrap_ttl
         decision = acl.check(request.operation, path, request.data, wrap_ttl, wrap_ttl > 0, request.declaration.fields)
-        return decision.allowed and (decision.sudo or not request.declaration.sudo)
+        return decision.is_allowed_with(request.met_conditions) and (decision.sudo or not request.declaration.sudo)
 
     @renamed_parameters(again_seconds="second_revocation_seconds")
     def intend(

@@ -95,6 +95,8 @@ class KVCaller:
         decision = self.acl.check(operation, path)
         if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):
             return f'the token lacks "{operation}" on {path}'
+        if decision.is_conditional:
+            return f'the token\'s "{operation}" on {path} needs approval or MFA, which this tool cannot obtain'
         permission = self.acl.find_permission(operation, path)
         is_constrained = permission is not None and permission.is_constrained(operation)
         if (is_constrained and operation is not Operation.LIST) or not decision.allowed:
