@@ -73,6 +73,18 @@ class TestOpenBao(ImportSuite):
         for name in ("by-name", "by-id"):
             assert target.post(f"ssh/issue/{name}", key_type="ed25519")["data"]["issuer_id"] == issuer_id
 
+    def test_mldsa_keys_and_roles_are_imported(self, source, target, tmp_path):
+        for engine in ("transit", "pki"):
+            source.post(f"sys/mounts/{engine}", type=engine)
+        source.post("transit/keys/signer", type="mldsa-65", exportable=True)
+        source.post("transit/keys/signer/rotate")
+
+        Importer(source, target, tmp_path).run("-yes")
+
+        for signer, verifier in ((source, target), (target, source)):
+            signature = signer.post("transit/sign/signer", input="YQ==")["data"]["signature"]
+            assert verifier.post("transit/verify/signer", input="YQ==", signature=signature)["data"]["valid"]
+
     def test_a_version_history_above_the_transaction_limit_is_imported(self, source, target, tmp_path):
         for number in range(10):
             source.post("secret/data/large", data={"k": str(number) * 900_000})

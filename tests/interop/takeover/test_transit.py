@@ -72,6 +72,7 @@ def keys(source):
     }
     if source.product == "openbao":
         settings["xchacha"] = {"type": "xchacha20-poly1305"}
+        settings |= {name: {"type": name} for name in ("mldsa-44", "mldsa-65", "mldsa-87")}
     checks = []
     for name, fields in settings.items():
         source.post(f"transit/keys/{name}", **fields)

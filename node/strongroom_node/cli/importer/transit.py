@@ -13,7 +13,7 @@ from strongroom_node.cli.importer.collection import Collection, NotImportable, R
 from strongroom_node.cli.importer.kv import parse_micros
 from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 
-_SUPPORTED_TYPE: Final = re.compile(r"aes\d+-gcm96|x?chacha20-poly1305|ed25519|ecdsa-p\d+|rsa-\d+|hmac")
+_SUPPORTED_TYPE: Final = re.compile(r"aes\d+-gcm96|x?chacha20-poly1305|ed25519|ecdsa-p\d+|rsa-\d+|mldsa-\d+|hmac")
 _SETTINGS: Final = (
     "type",
     "latest_version",

@@ -28,6 +28,10 @@ _RESTORED: Final = "failed to restore the key: "
 _MISREAD_WARNINGS: Final = {
     "hmac": "OpenBao would restore this backup as an xchacha20-poly1305 key; read it with for_openbao=true instead",
     "xchacha20-poly1305": "Vault lacks xchacha20-poly1305, and would restore this backup as an hmac key",
+    **dict.fromkeys(
+        ("mldsa-44", "mldsa-65", "mldsa-87"),
+        "Vault would restore this backup as a key of another type; OpenBao reads it",
+    ),
 }
 
 
@@ -81,6 +85,7 @@ async def store_restored_key(
     """Store a decoded backup. Raises BadRequest for an invalid name, and `exists_error` unless `force` is set."""
     if not is_name(name):
         raise BadRequest(f"{_RESTORED}it has no valid key name")
+    engine.check_type_is_readable(key.kind)
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:

@@ -53,8 +53,8 @@ def _select_version(key: TransitKey, request: Request) -> int:
 
 
 def _select_hash(kind: KeyType) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
-    """Return the hash for signing a CSR with this key type, or None for Ed25519, which has its own."""
-    if kind.family is KeyFamily.ED25519:
+    """Return the hash for signing a CSR with this key type, or None for a type that has its own."""
+    if kind.family in {KeyFamily.ED25519, KeyFamily.MLDSA}:
         return None
     bits = 0 if kind.curve is None else kind.curve.key_size
     if bits > 384:

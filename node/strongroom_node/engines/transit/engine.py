@@ -6,6 +6,7 @@ from strongroom_node.engines.transit import record, versions
 from strongroom_node.engines.transit.crypto.material import KeyVersion, VersionRecord
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
 from strongroom_node.engines.transit.record import Config, TransitKey
+from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import micros
@@ -70,10 +71,19 @@ class TransitEngine(Engine):
         return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{number}"))
 
     async def generate_material(self, kind: KeyType, key_size: int = 0) -> VersionRecord:
-        """Generate key material, off the event loop for RSA."""
+        """Generate key material, off the event loop for RSA. Raises BadRequest."""
+        self.check_type_is_readable(kind)
         if kind.family is KeyFamily.RSA:
             return await self.system.run_long(versions.generate_material, kind, key_size)
         return versions.generate_material(kind, key_size)
+
+    def check_type_is_readable(self, kind: KeyType) -> None:
+        """Raise BadRequest if an older node of the cluster could not load a key of this type."""
+        if kind.family is KeyFamily.MLDSA and not self.view.is_format_readable(MLDSA_FORMAT):
+            raise BadRequest(
+                f"a key of type {kind.name} needs storage format {MLDSA_FORMAT}, "
+                "which not all nodes of this cluster support yet: upgrade them first"
+            )
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""

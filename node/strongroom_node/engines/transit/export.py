@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives import serialization
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.certificates import format_chain
-from strongroom_node.engines.transit.crypto.asymmetric import format_public_key, load_private_key
+from strongroom_node.engines.transit.crypto.asymmetric import format_public_key, get_raw_secret, load_private_key
 from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
@@ -62,7 +62,7 @@ def _export_version(stored: VersionRecord, export_type: str, family: KeyFamily) 
     if export_type == "certificate-chain":
         return format_chain(stored.chain)
     if family not in {KeyFamily.RSA, KeyFamily.ECDSA}:
-        return encode_base64(stored.secret)
+        return encode_base64(get_raw_secret(stored))
     return _format_traditional_pem(stored.secret) if stored.secret else ""
 
 

@@ -17,6 +17,7 @@ from strongroom_node.engines.transit.crypto.asymmetric import (
     encode_private_der,
     encode_public_der,
     format_public_key,
+    get_raw_secret,
     load_private_key,
     load_public_key,
 )
@@ -32,6 +33,7 @@ from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VE
 from strongroom_node.engines.transit.wrapping import check_key_type
 from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.crypto.keys import check_rsa_numbers
+from strongroom_node.sdk.crypto.mldsa import PRIVATE_KEY_CLASSES, PUBLIC_KEY_CLASSES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
@@ -53,8 +55,11 @@ TYPE_NUMBERS: Final = {
     "rsa-3072": 9,
     "hmac": 10,
     "xchacha20-poly1305": 11,
+    "mldsa-44": 12,
+    "mldsa-65": 13,
+    "mldsa-87": 14,
 }
-"""OpenBao's numbers. Vault's are the same up to 9; its 10 is a managed key, and its 11 an HMAC key."""
+"""OpenBao's numbers. Vault's are the same up to 9; its 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
 _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
 _VAULT_HMAC_NUMBER: Final = 11
 
@@ -156,7 +161,7 @@ def _encode_version(key: TransitKey, number: int, stored: VersionRecord) -> dict
         return entry | _encode_ec_numbers(stored)
     if family is KeyFamily.RSA:
         return entry | _encode_rsa_numbers(stored)
-    return entry | {"key": encode_base64(stored.secret) if stored.secret else None}
+    return entry | {"key": encode_base64(get_raw_secret(stored)) if stored.secret else None}
 
 
 def _encode_ec_numbers(stored: VersionRecord) -> dict[str, Any]:
@@ -302,6 +307,8 @@ def _read_material(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
             return _read_rsa_key(kind, entry)
         case KeyFamily.ED25519:
             return _read_ed25519_key(entry)
+        case KeyFamily.MLDSA:
+            return _read_mldsa_key(kind, entry)
         case KeyFamily.AEAD | KeyFamily.HMAC:
             secret = decode_base64(entry["key"])
             sizes = {kind.key_bytes} if kind.key_bytes else range(HMAC_KEY_BYTES_MIN, HMAC_KEY_BYTES_MAX + 1)
@@ -320,6 +327,19 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
     )
     if version_record.secret != secret:
         raise BadRequest("the backup has an Ed25519 key whose public and private parts do not match")
+    return version_record
+
+
+def _read_mldsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
+    if entry.get("public_key") == "":  # Vault's CMAC keys have the same type numbers, and may have the size of a seed
+        raise BadRequest("the backup has an unsupported key type")
+    if not entry["key"]:
+        public = PUBLIC_KEY_CLASSES[kind.parameter_set].from_public_bytes(decode_base64(entry["public_key"]))
+        return VersionRecord(type=kind.name, public=encode_public_der(public))
+    private = PRIVATE_KEY_CLASSES[kind.parameter_set].from_seed_bytes(decode_base64(entry["key"]))
+    version_record = versions.build_private_key_record(kind, private)
+    if "public_key" in entry and entry["public_key"] != format_public_key(version_record):
+        raise BadRequest("the backup has an ML-DSA key whose public and private parts do not match")
     return version_record
 
 

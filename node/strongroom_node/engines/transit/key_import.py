@@ -18,8 +18,14 @@ from strongroom_node.engines.transit.engine import (
     put_new_version,
     put_version,
 )
-from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
-from strongroom_node.engines.transit.keys import parse_key_type
+from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, VAULT_MLDSA_TYPE, KeyFamily, KeyType
+from strongroom_node.engines.transit.keys import (
+    PARAMETER_SET_FIELD,
+    TYPE_NAMES,
+    list_type_warnings,
+    parse_key_type,
+    parse_requested_type,
+)
 from strongroom_node.engines.transit.record import COUNTER, HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.engines.transit.wrapping import (
@@ -44,6 +50,7 @@ _NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imp
 
 async def _read_imported_version(engine: TransitEngine, request: Request, kind: KeyType) -> VersionRecord:
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
+    engine.check_type_is_readable(kind)
     public = request.get("public_key", "")
     if not request.has("ciphertext"):
         return parse_public_key(kind, public)
@@ -63,7 +70,7 @@ async def _read_imported_version(engine: TransitEngine, request: Request, kind: 
 async def import_key(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key from imported key material."""
     name = validate_name(request.fields["name"])
-    kind = parse_key_type(request.get("type", KEY_TYPE_DEFAULT))
+    kind = parse_requested_type(request)
     derived = request.get("derived", False)
     if derived and not kind.derives:
         raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
@@ -91,9 +98,11 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         allow_rotation=allow_rotation,
         auto_rotate=auto_rotate,
         key_size=len(stored.secret) if kind.family is KeyFamily.HMAC else 0,
+        has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     )
     await _store_new_key(engine, name, key, stored)
-    return None
+    warnings = list_type_warnings(request, kind)
+    return Response(warnings=warnings) if warnings else None
 
 
 async def _store_new_key(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
@@ -217,7 +226,8 @@ PATHS = (
         "keys/{name}/import",
         fields={
             **_SOURCE_FIELDS,
-            "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=tuple(KEY_TYPES)),
+            "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES),
+            "parameter_set": PARAMETER_SET_FIELD,
             "derived": Bool("Whether every use of the key needs a context."),
             "exportable": Bool("Whether the key may be exported. Cannot be undone."),
             "allow_plaintext_backup": Bool("Whether the key may be backed up in plaintext. Cannot be undone."),

@@ -27,6 +27,7 @@ class KeyFamily(StrEnum):
     AEAD = "aead"
     ECDSA = "ecdsa"
     ED25519 = "ed25519"
+    MLDSA = "mldsa"
     RSA = "rsa"
     HMAC = "hmac"
 
@@ -36,8 +37,8 @@ class KeyType:
     """A key type.
 
     `label` is the name shown for its versions. `key_bytes` and `nonce_bytes` apply to ciphers. `bits` is the size of
-    an RSA modulus, otherwise 0. `is_slow` marks elliptic curves whose signatures are too slow for the event loop
-    (330 us or more, compared with 30 us for P-256).
+    an RSA modulus, otherwise 0. `parameter_set` is the number of an ML-DSA parameter set, otherwise 0. `is_slow` marks
+    types whose signatures are too slow for the event loop (330 us or more, compared with 30 us for P-256).
     """
 
     name: str
@@ -48,6 +49,7 @@ class KeyType:
     cipher: Callable[[bytes], AEADCipher] | None = None
     curve: ec.EllipticCurve | None = None
     bits: int = 0
+    parameter_set: int = 0
     is_slow: bool = False
     encrypts: bool = False
     """True if keys of this type encrypt and decrypt."""
@@ -82,6 +84,11 @@ def _define_rsa_type(bits: int) -> KeyType:
     return KeyType(f"rsa-{bits}", KeyFamily.RSA, f"rsa-{bits}", bits=bits, encrypts=True, signs=True)
 
 
+def _define_mldsa_type(parameter_set: int) -> KeyType:
+    name = f"mldsa-{parameter_set}"
+    return KeyType(name, KeyFamily.MLDSA, name, parameter_set=parameter_set, is_slow=True, signs=True)
+
+
 KEY_TYPES: Final[dict[str, KeyType]] = {
     kind.name: kind
     for kind in (
@@ -96,10 +103,15 @@ KEY_TYPES: Final[dict[str, KeyType]] = {
         _define_rsa_type(2048),
         _define_rsa_type(3072),
         _define_rsa_type(4096),
+        _define_mldsa_type(44),
+        _define_mldsa_type(65),
+        _define_mldsa_type(87),
         KeyType("hmac", KeyFamily.HMAC),
     )
 }
 KEY_TYPE_DEFAULT: Final = "aes256-gcm96"
+VAULT_MLDSA_TYPE: Final = "ml-dsa"
+"""Vault Enterprise's name for all ML-DSA types. A request selects one of them with `parameter_set`."""
 
 HMAC_KEY_BYTES: Final = 32
 """Size of the additional HMAC key in every version of a key whose type is not `hmac`."""

@@ -14,6 +14,7 @@ from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MIN,
     KEY_TYPE_DEFAULT,
     KEY_TYPES,
+    VAULT_MLDSA_TYPE,
     KeyFamily,
     KeyType,
 )
@@ -41,6 +42,7 @@ class KeySettings:
     plaintext_backup: bool = False
     auto_rotate: int = 0
     key_size: int = 0
+    has_vault_type_name: bool = False
 
     def validate(self) -> "KeySettings":
         """Validate the settings and return them. Raise BadRequest if they conflict."""
@@ -70,6 +72,7 @@ class KeySettings:
             plaintext_backup=self.plaintext_backup,
             auto_rotate=self.auto_rotate,
             key_size=self.key_size,
+            has_vault_type_name=self.has_vault_type_name,
         )
 
 
@@ -79,6 +82,26 @@ def parse_key_type(name: str) -> KeyType:
     if kind is None:
         raise BadRequest(f"unknown key type {name[:32]}")
     return kind
+
+
+def parse_requested_type(request: Request) -> KeyType:
+    """Return the key type that a request selects with `type` and `parameter_set`. Raises BadRequest."""
+    name = request.get("type", KEY_TYPE_DEFAULT)
+    parameter_set = request.get("parameter_set", "")
+    if name == VAULT_MLDSA_TYPE:
+        name = f"mldsa-{parameter_set}"
+        if name not in KEY_TYPES:
+            raise BadRequest(f"parameter_set must be 44, 65 or 87 for key type {VAULT_MLDSA_TYPE}")
+    kind = parse_key_type(name)
+    if parameter_set and kind.parameter_set and parameter_set != str(kind.parameter_set):
+        raise BadRequest(f"parameter_set {parameter_set[:32]} contradicts key type {kind.name}")
+    return kind
+
+
+def list_type_warnings(request: Request, kind: KeyType) -> list[str]:
+    """Return a warning if the request has a `parameter_set` that does not apply to the key type."""
+    is_ignored = request.get("parameter_set", "") and not kind.parameter_set
+    return [f"parameter_set is ignored: it does not apply to key type {kind.name}"] if is_ignored else []
 
 
 async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
@@ -118,6 +141,9 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
         "supports_signing": kind.signs,
         "supports_derivation": kind.derives,
     }
+    if key.has_vault_type_name:
+        data["type"] = VAULT_MLDSA_TYPE
+        data["parameter_set"] = str(kind.parameter_set)
     if key.imported:
         data["imported_key_allow_rotation"] = key.allow_rotation
     if key.derived:
@@ -164,7 +190,8 @@ async def read(engine: TransitEngine, request: Request) -> Response | None:
 async def create(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key. An existing key is left unchanged and described with a warning."""
     name = validate_name(request.fields["name"])
-    key, kind = engine.get_key(name), parse_key_type(request.get("type", KEY_TYPE_DEFAULT))
+    key = engine.get_key(name)
+    kind = parse_requested_type(request)
     needs_no_size = key is not None and kind.family is KeyFamily.HMAC
     settings = KeySettings(
         kind,
@@ -174,12 +201,15 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
         plaintext_backup=request.get("allow_plaintext_backup", False),
         auto_rotate=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
         key_size=request.get("key_size", 0) or (HMAC_KEY_BYTES_MIN if needs_no_size else 0),
+        has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     ).validate()
     context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
-    if key is not None:
-        return Response(data=describe_key(engine, name, key, context), warnings=[f"key {name} already existed"])
-    key = await get_or_create_key(engine, name, settings)
-    return Response(data=describe_key(engine, name, key, context))
+    warnings = list_type_warnings(request, kind)
+    if key is None:
+        key = await get_or_create_key(engine, name, settings)
+    else:
+        warnings.append(f"key {name} already existed")
+    return Response(data=describe_key(engine, name, key, context), warnings=warnings)
 
 
 async def delete(engine: TransitEngine, request: Request) -> Response | None:
@@ -228,17 +258,19 @@ _NAME: Final = Text("Name of the key.")
 MANAGED_KEY_FIELDS: Final = dict.fromkeys(
     ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; the key is stored in this mount.")
 )
-_POST_QUANTUM_FIELDS: Final = dict.fromkeys(
-    ("parameter_set", "hybrid_key_type_ec", "hybrid_key_type_pqc"),
-    Ignored("It applies to post-quantum and hybrid key types, which are not supported."),
+_HYBRID_FIELDS: Final = dict.fromkeys(
+    ("hybrid_key_type_ec", "hybrid_key_type_pqc"), Ignored("It applies to hybrid key types, which are not supported.")
 )
+TYPE_NAMES: Final = (*KEY_TYPES, VAULT_MLDSA_TYPE)
+PARAMETER_SET_FIELD: Final = Text("Parameter set of a key of type ml-dsa: 44, 65 or 87.")
 
 PATHS = (
     *KEYS.paths(
         "keys/{name}",
         fields={
             "name": _NAME,
-            "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=tuple(KEY_TYPES), common=True),
+            "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES, common=True),
+            "parameter_set": PARAMETER_SET_FIELD,
             "derived": Bool("Whether every use of the key needs a context."),
             "convergent_encryption": Bool("Whether equal plaintexts give equal ciphertexts; requires `derived`."),
             "exportable": Bool("Whether the key may be exported. Cannot be undone."),
@@ -249,7 +281,7 @@ PATHS = (
             "key_size": Int("Size in bytes of a key of type hmac."),
             "context": Text("Context for which to return the derived public key, in base64.", query=True),
             **MANAGED_KEY_FIELDS,
-            **_POST_QUANTUM_FIELDS,
+            **_HYBRID_FIELDS,
         },
         read=read,
         write=create,

@@ -63,6 +63,8 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     key_size: int = 0
     backed_up: BackupStamp | None = None
     restored: BackupStamp | None = None
+    has_vault_type_name: bool = False
+    """True if the key was created as `ml-dsa`. A read then reports that type, or Terraform would replace the key."""
 
     @property
     def kind(self) -> KeyType:

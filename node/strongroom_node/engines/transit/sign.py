@@ -20,9 +20,16 @@ from strongroom_node.engines.transit.batch import (
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.decrypt import TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import INPUT_INVALID, parse_mac_algorithm, prepare_verify_mac
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, SignatureOptions, parse_signature_options
+from strongroom_node.engines.transit.signature_options import (
+    HASH_DEFAULT,
+    MU_HASH,
+    MU_MISUSED,
+    SignatureOptions,
+    parse_signature_options,
+)
 from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text, Unsupported
@@ -97,6 +104,8 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     kind = key.kind
     if not kind.signs:
         raise BadRequest(f"key type {key.type} does not support signing")
+    if options.is_mu and kind.family is not KeyFamily.MLDSA:
+        raise BadRequest(MU_MISUSED)
     number = record.select_signing_version(key, request.fields.get("key_version", 0))
     version = cast("SigningVersion", engine.get_version(key, number))
     is_slow = kind.is_slow or kind.is_rsa
@@ -140,6 +149,8 @@ def _prepare_verify(engine: TransitEngine, key: TransitKey, options: SignatureOp
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
     """Verify signatures or HMACs. A mismatch is a normal result, not an error."""
     options = parse_signature_options(request)
+    if options.is_mu:
+        raise BadRequest(f"hash_algorithm={MU_HASH} does not support verification")
     if is_batch(request):
         return await _verify_batch(engine, request, options)
     fields = request.fields
@@ -205,7 +216,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key.", of="keys"),
     "input": Text("The input data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "context": Text("Context of a derived key, in base64."),
-    "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, or none.", default=HASH_DEFAULT),
+    "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, mldsa-mu or none.", default=HASH_DEFAULT),
     "algorithm": Text("Former name of hash_algorithm.", deprecated=True),
     "prehashed": Bool("Whether the input is already hashed."),
     "signature_algorithm": Text("RSA signature scheme: pss or pkcs1v15.", default="pss"),

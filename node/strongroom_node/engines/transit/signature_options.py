@@ -22,6 +22,9 @@ HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
 }
 HASH_DEFAULT: Final = "sha2-256"
 NO_HASH: Final = "none"
+MU_HASH: Final = "mldsa-mu"
+"""The input is ML-DSA's message representative, so that a large message need not be sent (FIPS 204, section 6.2)."""
+MU_MISUSED: Final = f"hash_algorithm={MU_HASH} requires prehashed=true and a ML-DSA compatible key"
 
 SALT_AUTO: Final = 0
 """Sign with the longest salt, verify with any."""
@@ -39,6 +42,7 @@ class SignatureOptions(msgspec.Struct, frozen=True):
     scheme: str = "pss"
     salt: int = SALT_AUTO
     is_jws: bool = False
+    is_mu: bool = False
 
     def compute_digest(self, data: bytes) -> bytes:
         """Return the digest to sign: the hash of the input, or the input itself if it is prehashed."""
@@ -74,6 +78,10 @@ def parse_signature_options(request: Request) -> SignatureOptions:
     form = request.get("marshaling_algorithm", "asn1")
     if form not in {"asn1", "jws"}:
         raise BadRequest(f'invalid marshaling type "{form[:32]}"')
+    if name == MU_HASH:
+        if not prehashed:
+            raise BadRequest(MU_MISUSED)
+        return SignatureOptions(None, prehashed, is_jws=form == "jws", is_mu=True)
     if name == NO_HASH:
         algorithm = None
     elif (algorithm := HASHES.get(name)) is None:

@@ -8,6 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from strongroom_node.engines.transit.crypto.asymmetric import (
     ECDSAVersion,
     Ed25519Version,
+    MLDSAVersion,
     RSAVersion,
     build_ed25519_record,
     encode_private_der,
@@ -15,6 +16,7 @@ from strongroom_node.engines.transit.crypto.asymmetric import (
 )
 from strongroom_node.engines.transit.crypto.material import CipherVersion, KeyVersion, VersionRecord
 from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES, KEY_TYPES, KeyFamily, KeyType
+from strongroom_node.sdk.crypto.mldsa import PRIVATE_KEY_CLASSES, MLDSAPrivateKey
 from strongroom_storage.crypto.entropy import random_bytes
 
 PUBLIC_EXPONENT: Final = 65537
@@ -23,6 +25,7 @@ _CLASSES: Final[dict[KeyFamily, type[KeyVersion]]] = {
     KeyFamily.AEAD: CipherVersion,
     KeyFamily.ECDSA: ECDSAVersion,
     KeyFamily.ED25519: Ed25519Version,
+    KeyFamily.MLDSA: MLDSAVersion,
     KeyFamily.RSA: RSAVersion,
     KeyFamily.HMAC: KeyVersion,
 }
@@ -44,6 +47,8 @@ def generate_material(kind: KeyType, key_size: int) -> VersionRecord:
             if kind.curve is None:
                 raise ValueError(f"{kind.name} has no curve")
             return build_private_key_record(kind, ec.generate_private_key(kind.curve))
+        case KeyFamily.MLDSA:
+            return build_private_key_record(kind, PRIVATE_KEY_CLASSES[kind.parameter_set].generate())
         case KeyFamily.RSA:
             return build_private_key_record(kind, rsa.generate_private_key(PUBLIC_EXPONENT, kind.bits))
 
@@ -59,8 +64,10 @@ def build_record_from_ed25519(private: ed25519.Ed25519PrivateKey) -> VersionReco
     return build_ed25519_record(private, random_bytes(HMAC_KEY_BYTES))
 
 
-def build_private_key_record(kind: KeyType, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> VersionRecord:
-    """Build the version record for an RSA or ECDSA private key, with a new HMAC key."""
+def build_private_key_record(
+    kind: KeyType, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | MLDSAPrivateKey
+) -> VersionRecord:
+    """Build the version record for an RSA, ECDSA or ML-DSA private key, with a new HMAC key."""
     return VersionRecord(
         type=kind.name,
         secret=encode_private_der(private),

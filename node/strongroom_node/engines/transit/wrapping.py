@@ -29,6 +29,7 @@ from strongroom_node.engines.transit.key_types import (
 )
 from strongroom_node.sdk.crypto.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, load_private_key, validate_private_key
+from strongroom_node.sdk.crypto.mldsa import MLDSAPublicKey, get_parameter_set
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
@@ -44,7 +45,7 @@ WRAPPED_BYTES_MAX: Final = 16 << 10
 """Maximum size of a wrapped key. An RSA-4096 key in PKCS#8 is 2.4 KiB."""
 
 PUBLIC_TEXT_BYTES_MAX: Final = 8192
-"""Maximum size of a PEM public key. An RSA-4096 public key is 800 bytes."""
+"""Maximum size of a PEM public key. An ML-DSA-87 public key is 3.6 KiB."""
 
 RSA_EXPONENT_MAX: Final = (1 << 31) - 1
 """Go's limit. With an exponent as long as the modulus, verifying would cost as much as signing."""
@@ -159,6 +160,8 @@ def check_key_type(kind: KeyType, public: object) -> None:
     """Raise BadRequest unless a public key is of this type."""
     if isinstance(public, ed25519.Ed25519PublicKey):
         actual_type = "ed25519"
+    elif isinstance(public, MLDSAPublicKey):
+        actual_type = f"mldsa-{get_parameter_set(public)}"
     elif isinstance(public, rsa.RSAPublicKey):
         actual_type = f"rsa-{public.key_size}"
         if not 3 <= public.public_numbers().e <= RSA_EXPONENT_MAX:

@@ -35,6 +35,9 @@ _SIGNING_ALGORITHMS: Final = frozenset(
         PublicKeyAlgorithmOID.ED25519,
         PublicKeyAlgorithmOID.ED448,
         PublicKeyAlgorithmOID.DSA,
+        PublicKeyAlgorithmOID.ML_DSA_44,
+        PublicKeyAlgorithmOID.ML_DSA_65,
+        PublicKeyAlgorithmOID.ML_DSA_87,
     )
 )
 
@@ -79,7 +82,7 @@ def validate_private_key(key: PrivateKeyTypes) -> None:
     """Raise ValueError unless the key creates a signature that its public key verifies.
 
     This proves possession of the private key, and fails for an RSA key with a composite factor. Call it in a thread:
-    RSA-8192 takes 40 ms. The public key of an Edwards curve is derived from the private key, and needs no check.
+    RSA-8192 takes 40 ms. An EdDSA or ML-DSA public key is derived from the private key, and needs no check.
     """
     message = random_bytes(32)
     try:

@@ -1,4 +1,4 @@
-"""Asymmetric key versions: RSA, ECDSA and Ed25519.
+"""Asymmetric key versions: RSA, ECDSA, Ed25519 and ML-DSA.
 
 Private keys are loaded on first use and cached. They are not validated on loading, because OpenSSL's check of an
 RSA-4096 key blocks every other request for 300 ms. Stored keys were validated when they were generated or imported, and
@@ -18,14 +18,18 @@ from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
 from strongroom_node.sdk.crypto.certificates import encode_pem
+from strongroom_node.sdk.crypto.mldsa import MLDSAPrivateKey, MLDSAPublicKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_storage.crypto.entropy import random_bytes
 
 SEED_BYTES: Final = 32
+MU_BYTES: Final = 64
+_MLDSA_PREFIX_BYTES: Final = 22
+"""The bytes before the raw key in a SubjectPublicKeyInfo, in all parameter sets (RFC 9881)."""
 
-PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
-PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | MLDSAPrivateKey
+PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey | MLDSAPublicKey
 
 PADDING_SCHEMES: Final = ("oaep", "pkcs1v15")
 _OAEP: Final = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
@@ -49,19 +53,28 @@ def encode_public_der(key: PublicKey) -> bytes:
 
 
 def encode_private_der(key: PrivateKey) -> bytes:
-    """Encode an RSA or ECDSA private key for storage, as PKCS#8 DER."""
+    """Encode a private key for storage, as PKCS#8 DER."""
     return key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
 def format_public_key(stored: VersionRecord) -> str:
-    """Format a version's public key for a response: PEM, base64 of the 32 bytes for Ed25519, or "" if it has none."""
+    """Format a version's public key for a response: PEM, base64 of a raw Ed25519 or ML-DSA key, or "" for none."""
     if not stored.public:
         return ""
-    if KEY_TYPES[stored.type].family is KeyFamily.ED25519:
+    family = KEY_TYPES[stored.type].family
+    if family is KeyFamily.MLDSA:
+        return encode_base64(stored.public[_MLDSA_PREFIX_BYTES:])
+    if family is KeyFamily.ED25519:
         return encode_base64(stored.public[-SEED_BYTES:])  # RFC 8410: the prefix only identifies the algorithm
     return encode_pem("PUBLIC KEY", stored.public) + "\n"
+
+
+def get_raw_secret(stored: VersionRecord) -> bytes:
+    """Return a key that is not RSA or ECDSA as exports and backups contain it. For ML-DSA, that is the seed."""
+    is_pkcs8 = KEY_TYPES[stored.type].family is KeyFamily.MLDSA
+    return stored.secret[-SEED_BYTES:] if is_pkcs8 else stored.secret
 
 
 class SigningVersion(KeyVersion, ABC):
@@ -341,6 +354,29 @@ class Ed25519Version(SigningVersion):
         """Return whether the Ed25519 signature is valid."""
         try:
             cast("ed25519.Ed25519PublicKey", self.get_public_key()).verify(signature, data)
+        except InvalidSignature:
+            return False
+        return True
+
+
+class MLDSAVersion(SigningVersion):
+    """Pure ML-DSA with an empty context string (FIPS 204), which hashes its input internally."""
+
+    __slots__ = ()
+
+    def sign(self, data: bytes, options: SignatureOptions) -> bytes:
+        """Sign a message, or the message representative mu that the client has computed from it."""
+        private = cast("MLDSAPrivateKey", self.require_private_key())
+        if not options.is_mu:
+            return private.sign(data)
+        if len(data) != MU_BYTES:
+            raise BadRequest(f"external ML-DSA mu must be {MU_BYTES} bytes, got {len(data)}")
+        return private.sign_mu(data)
+
+    def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:  # noqa: ARG002  -- the hash is fixed
+        """Return whether the ML-DSA signature is valid."""
+        try:
+            cast("MLDSAPublicKey", self.get_public_key()).verify(signature, data)
         except InvalidSignature:
             return False
         return True

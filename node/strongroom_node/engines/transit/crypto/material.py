@@ -31,8 +31,8 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     """The stored record of a key version.
 
     `secret` is the key itself: raw bytes for ciphers and HMAC, seed and public key (64 bytes) for Ed25519, and PKCS#8
-    for RSA and ECDSA. It is empty if only the public key was imported. `public` is a DER SubjectPublicKeyInfo, `mac` is
-    the HMAC key, and `chain` holds DER certificates.
+    for RSA, ECDSA and ML-DSA (the seed only). It is empty if only the public key was imported. `public` is a DER
+    SubjectPublicKeyInfo, `mac` is the HMAC key, and `chain` holds DER certificates.
     """
 
     type: str
