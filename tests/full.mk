@@ -81,7 +81,8 @@ full-plugins: $(READY) ## Run plugins built with the Go SDK here and on Vault, a
 
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
 CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/server/test_tls.py \
-  tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py
+  tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py \
+  tests/node/server/diagnosis/test_key_exchange.py
 CONDA_VENV := $(VENV)/python-3.14
 
 .PHONY: full-python

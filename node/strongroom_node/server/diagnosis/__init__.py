@@ -9,7 +9,7 @@ from typing import Final
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.diagnosis import external, machine, network
+from strongroom_node.server.diagnosis import external, key_exchange, machine, network
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import load_server_plan
 
@@ -19,6 +19,7 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "log": (machine.check_log_directories, "the log directories are writable"),
     "audit": (machine.check_audit_stanzas, "the files of audit stanzas are writable"),
     "listener": (network.check_listeners, "addresses are free, and certificates are good"),
+    "tls": (key_exchange.check_key_exchange, ""),
     "address": (network.check_addresses, "the advertised addresses are usable"),
     "member": (external.check_retry_join_targets, "the retry_join nodes are reachable"),
     "database": (external.check_database, "it lets this node in, if the storage needs one"),
