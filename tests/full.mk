@@ -2,6 +2,10 @@
 
 ACME := .cache/acme-clients
 
+.PHONY: full-approvals
+full-approvals: $(READY) ## Unwrap approved requests concurrently on three nodes while the active node is killed
+	@$(BIN)/pytest $(ARGS) -m slow tests/faults/test_approvals.py
+
 .PHONY: full-acme
 full-acme: $(READY) ## Build certbot, lego, acme-client and instant-acme, and try them (needs Go, Node.js and Rust)
 	@mkdir -p $(ACME)/node

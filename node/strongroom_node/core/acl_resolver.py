@@ -58,6 +58,10 @@ class ACLResolver:
         """Return the store that holds an entity, for an engine's templates. Never use it to find policies."""
         return self._identity
 
+    def list_identity_stores(self) -> dict[str, IdentityStore]:
+        """Return the identity stores from the root namespace down to this one, by the home of their tokens."""
+        return {self._home: self._identity}
+
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
         """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow.
 

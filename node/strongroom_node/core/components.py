@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.approvals.step import ApprovalStep
+from strongroom_node.core.approvals.store import ApprovalStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
@@ -74,6 +76,7 @@ class Components:
     expiration: ExpirationWorker
     connections: ExternalSystems
     wrapping: ResponseWrapper
+    approvals: ApprovalStep
     engine_pool: PoolShare
     long_work_pool: PoolShare
     login_pool: PoolShare
@@ -119,8 +122,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     index = LeaseIndex(scope, node.lease_pacer)
     tokens = links.create_token_store(index)
     acl_resolver = links.create_acl_resolver(policies, identity, tokens)
-    wrapping_keys = node.barrier.view("core/")
-    wrapping = ResponseWrapper(scope, tokens, now, lambda: config.api_addr, wrapping_keys, links.find_wrapper)
+    wrapping, approvals = _build_wrapping(node, links, tokens, acl_resolver)
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens, wrapping)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
@@ -158,6 +160,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         expiration=expiration,
         connections=services.connections,
         wrapping=wrapping,
+        approvals=approvals,
         engine_pool=services.engine_pool,
         long_work_pool=services.long_work_pool,
         login_pool=services.login_pool,
@@ -169,6 +172,24 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         hold=node.hold,
         _node=node if namespace.is_root else None,
     )
+
+
+def _build_wrapping(
+    node: NodeServices, links: NamespaceLinks, tokens: TokenStore, acl_resolver: ACLResolver
+) -> tuple[ResponseWrapper, ApprovalStep]:
+    """Construct the components that issue wrapping tokens, which can be unwrapped from any namespace."""
+
+    def find_wrapper(token: str) -> ResponseWrapper | None:
+        return None if (home := links.find_home(token)) is None else home.wrapping
+
+    def find_approvals(token: str) -> ApprovalStep | None:
+        return None if (home := links.find_home(token)) is None else home.approvals
+
+    scope, now, key_view = links.scope, node.now, node.barrier.view("core/")
+    wrapping = ResponseWrapper(scope, tokens, now, lambda: node.config.api_addr, key_view, find_wrapper)
+    store = ApprovalStore(scope, tokens, wrapping, now)
+    events = ScopedEventSender(node.event_log, links.namespace)
+    return wrapping, ApprovalStep(store, acl_resolver, events, now, links.run_request, find_approvals)
 
 
 def _build_engine_services(

@@ -1,15 +1,16 @@
 """How one namespace's components reach other namespaces. The package `namespaces` implements these protocols."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Protocol
 
 from strongroom_node.core.acl_resolver import ACLResolver
-from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.scope import Scope
@@ -60,5 +61,8 @@ class NamespaceLinks(Protocol):
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
         """Create the namespace's resolver of callers."""
 
-    def find_wrapper(self, token: str) -> ResponseWrapper | None:
-        """Return the wrapper of a token's namespace, or None if that is this one. Raises NamespaceLocked."""
+    def find_home(self, token: str) -> "Components | None":
+        """Return the components of a wrapping token's home, or None if that is this one. Raises NamespaceLocked."""
+
+    def run_request(self, request: Request) -> Awaitable[Response | None]:
+        """Handle a request on this node, like one that a client has just sent."""

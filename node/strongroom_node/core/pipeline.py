@@ -31,7 +31,7 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
-from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response
+from strongroom_node.sdk.response import APPROVAL_HEADER, WARNING_HEADER, EncodedResponse, Response
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_storage.errors import NotActive
 
@@ -55,7 +55,7 @@ class NamespaceBoundary(Protocol):
 
 
 class Pipeline:
-    """Runs the requests of one namespace: route, token, policy, quota, audit, engine, wrap, audit."""
+    """Runs the requests of one namespace: route, token, policy, quota, audit, approval, engine, wrap, audit."""
 
     def __init__(
         self, node: NodeServices, components: Components, logins: LoginProcessor, boundary: NamespaceBoundary
@@ -241,16 +241,18 @@ class Pipeline:
         """Raise PermissionDenied for a request that is not allowed, unless it only lacks approval or MFA."""
         if not decision.is_conditional or (needs_sudo and not decision.sudo):
             raise PolicyDenied
+        approvals = self._components.approvals
         if decision.control_groups:
-            raise PolicyDenied
-        if decision.mfa_methods:  # MFA hook
+            await self._require_active()  # before the request is audited, or an MFA passcode is used up
+            approvals.admit(request, decision)
+        if decision.mfa_methods and not approvals.has_passed_mfa(request, decision):  # MFA hook
             raise PolicyDenied
         request.met_conditions = decision.conditions
         request.is_allowed = True
 
     # --- engine --------------------------------------------------------------------------------------
 
-    async def _call_engine(self, request: Request, route: Route | None) -> Response | None:
+    async def _call_engine(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901 -- hot path
         route = self._recheck_route(request, route)
         declaration = request.declaration
         if request.operation is _HELP:
@@ -267,6 +269,8 @@ class Pipeline:
             self._check_hold(request, route, declaration)
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
+        if request.approval is not None:
+            return await self._run_controlled(request, route)
         response = await self._run_handler(handler, route, request)
         if response is None:
             if request.operation in _READ_OPERATIONS:
@@ -278,6 +282,13 @@ class Pipeline:
         if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
             return response
         return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
+
+    async def _run_controlled(self, request: Request, route: Route) -> Response | None:
+        """Store a valid request that needs approval, or use up the approval of one and then run it."""
+        if (deferral := await self._components.approvals.defer_or_claim(request, route.mount)) is not None:
+            return deferral
+        request.approval = None
+        return await self._call_engine(request, route)
 
     def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
         if self._components.hold.is_held() and is_rejected_on_hold(route.type, declaration, request.operation):
@@ -347,8 +358,8 @@ class Pipeline:
 
 
 def _filter_response_headers(response: Response, allowed: tuple[str, ...]) -> None:
-    """Remove the response headers that the mount does not allow. Last-Modified and our warning always pass."""
-    names = {WARNING_HEADER.lower(), "last-modified", *(name.lower() for name in allowed)}
+    """Remove the response headers that the mount does not allow. Last-Modified and our own always pass."""
+    names = {WARNING_HEADER.lower(), APPROVAL_HEADER.lower(), "last-modified", *(name.lower() for name in allowed)}
     headers = response.headers
     if (raw := response.raw) is not None and raw.headers:
         headers = {**raw.headers, **headers}

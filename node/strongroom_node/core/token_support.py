@@ -2,13 +2,17 @@
 
 from dataclasses import replace
 
+import msgspec
+
 from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.approvals.child_tokens import find_lost_condition
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
@@ -43,6 +47,27 @@ class CoreTokenSupport:
             return False
         acl = self._acl_resolver.get_acl(request.auth, request.identity_policies)
         return acl.check(Operation.UPDATE, request.path).sudo
+
+    async def require_conditions_kept(self, request: Request, draft: TokenEntry) -> None:
+        """Raise BadRequest if a new token could do without approval or MFA what the request's token cannot.
+
+        A token with another entity, or with none, keeps no condition: its creator could approve its requests.
+        """
+        parent, resolver = request.auth, self._acl_resolver
+        if parent is None or not (acl := resolver.get_acl(parent, request.identity_policies)).has_conditions:
+            return
+        child = msgspec.structs.replace(draft, namespace=request.resolved_namespace.token_home)
+        identity_policies = self.get_identity_policies(child.entity_id)
+        is_same_identity = (child.namespace, child.entity_id) == (parent.namespace, parent.entity_id)
+        kept_policies = frozenset((*child.policies, *identity_policies) if is_same_identity else ())
+        child_acl = await resolver.load_acl(child, identity_policies)
+        lost = find_lost_condition(acl, child_acl, kept_policies, lambda path: bool(self._router.find_spelling(path)))
+        if lost is not None:
+            policy, pattern = lost
+            raise BadRequest(
+                f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token with access there must keep '
+                "that policy and the caller's entity"
+            )
 
     def policy_exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""

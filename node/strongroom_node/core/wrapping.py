@@ -2,7 +2,8 @@
 
 The wrapping token's cubbyhole holds `response`, the encoded envelope, and `wrapinfo`, the metadata that a lookup
 returns. Both are deleted with the token, which has one use and only the policy `response-wrapping`. Older clients read
-`cubbyhole/response` with the wrapping token instead of unwrapping, which also works.
+`cubbyhole/response` with the wrapping token instead of unwrapping, which also works. The token of a request that waits
+for approval has the policy `control-group` and no `response`; see `approvals/`.
 """
 
 import base64
@@ -28,7 +29,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.policies import WRAPPING
+from strongroom_node.tokens.policies import CONTROL_GROUP, WRAPPING
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.vault_tokens import extract_stored_token
@@ -128,7 +129,7 @@ class ResponseWrapper:
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
         entry = self._tokens.lookup(token) if token else None
-        return entry if entry is not None and entry.policies == (WRAPPING,) else None
+        return entry if entry is not None and entry.policies in ((WRAPPING,), (CONTROL_GROUP,)) else None
 
     # --- wrapping
 
@@ -145,30 +146,33 @@ class ResponseWrapper:
         is_jwt = request.wrap_format == "jwt" and request.path != "sys/wrapping/wrap"
         key = await self._ensure_signing_key() if is_jwt else None
         with self._tokens.view.transaction() as tx:
-            token, entry = self._store_response(tx, record, body)
+            info, entry = self._store_response(tx, record, body)
         await tx.commit()
-        info = _build_wrap_info(token, entry, record)
         if key is not None:
-            info.token = self._sign_jwt(key, token, entry, accessor)
+            info.token = self._sign_jwt(key, info.token, entry, accessor)
             if not self._api_address():
                 response.warn(NO_ADDRESS)
         return info
 
-    def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[str, TokenEntry]:
+    def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
+        info, entry = self.create_token_in(tx, record, WRAPPING)
+        tx.at(self._cubbyholes).put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
+        return info, entry
+
+    def create_token_in(self, tx: Transaction, record: WrapRecord, policy: str) -> tuple[WrapInfo, TokenEntry]:
+        """Create a wrapping token without contents. That of a control group survives unwraps before the approval."""
         draft = TokenEntry(
             key="",
-            policies=(WRAPPING,),
+            policies=(policy,),
             path=record.creation_path.rstrip("/"),
-            num_uses=1,
+            num_uses=1 if policy == WRAPPING else 0,
             creation_time=self._now(),
             creation_ttl=record.creation_ttl,
             explicit_max_ttl=record.creation_ttl,
         )
         token, entry = self._tokens.create_in(tx, draft)
-        cubbyhole_tx = tx.at(self._cubbyholes)
-        cubbyhole_tx.put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
-        cubbyhole_tx.put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
-        return token, entry
+        tx.at(self._cubbyholes).put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
+        return _build_wrap_info(token, entry, record), entry
 
     # --- unwrapping
 
@@ -198,9 +202,9 @@ class ResponseWrapper:
         with self._tokens.view.transaction() as tx:
             record, body = self._consume_token(tx, token)
             renewed = msgspec.structs.replace(record, creation_time=self._now())
-            new_token, entry = self._store_response(tx, renewed, body)
+            info, _ = self._store_response(tx, renewed, body)
         await tx.commit()
-        return Response(wrap_info=_build_wrap_info(new_token, entry, renewed))
+        return Response(wrap_info=info)
 
     def lookup(self, token: str) -> WrapRecord:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest.
@@ -234,6 +238,8 @@ class ResponseWrapper:
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
             raise BadRequest(INVALID_TOKEN)
+        if entry.policies != (WRAPPING,):
+            raise BadRequest("the token of a request that needs approval cannot be rewrapped")
         cubbyhole_tx = tx.at(self._cubbyholes)
         stored, record = cubbyhole_tx.get(f"{entry.key}/response"), cubbyhole_tx.get(f"{entry.key}/wrapinfo")
         if stored is None or record is None:

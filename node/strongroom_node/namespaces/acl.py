@@ -125,6 +125,17 @@ class NestedACL(ACL):
             for entry in layer.acl.find_conditional_permissions(operation, self.qualify(layer, path))
         ]
 
+    def list_conditional_patterns(self) -> list[tuple[str, str]]:
+        """Return the conditional rules that may concern this namespace. One that starts outside it becomes `*`."""
+        patterns = []
+        for layer in self.layers:
+            for policy, pattern in layer.acl.list_conditional_patterns():
+                if pattern.startswith(layer.prefix):
+                    patterns.append((policy, pattern.removeprefix(layer.prefix)))
+                elif layer.prefix.startswith(pattern.removesuffix("*").partition("+")[0]):
+                    patterns.append((policy, "*"))
+        return patterns
+
     def _combine(self, decisions: list[Decision]) -> Decision:
         """Combine the layers' decisions, as if no rule had conditions."""
         bits = 0

@@ -61,6 +61,12 @@ class TenantACLResolver(ACLResolver):
                     return identity
         return self._identity
 
+    def list_identity_stores(self) -> dict[str, IdentityStore]:
+        """Return the identity stores from the root namespace down to this one, by the home of their tokens."""
+        links = self._links
+        stores = {home: links.open_ancestor(ancestor).identity for home, ancestor in links.ancestors.items()}
+        return {**stores, self._home: self._identity}
+
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
         """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow."""
         if entry.namespace == self._home:

@@ -1,12 +1,11 @@
 """The only references from one namespace's components to other namespaces."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.components import Components
-from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.namespaces.descendants import Descendants
@@ -15,6 +14,8 @@ from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, build_locked
 from strongroom_node.namespaces.tokens import TenantTokenStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.revocation import TokenTree
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.view import StorageView
@@ -63,15 +64,19 @@ class TreeLinks:
             return ACLResolver(policies, identity, tokens)
         return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.lookups)
 
-    def find_wrapper(self, token: str) -> ResponseWrapper | None:
-        """Return the wrapper of a token's namespace, or None if that is this one. Raises NamespaceLocked."""
+    def find_home(self, token: str) -> Components | None:
+        """Return the components of a wrapping token's home, or None if that is this one. Raises NamespaceLocked."""
         home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
         if home.namespace.id == self.namespace.id or not token:
             return None
         components = self._tree.open(home.namespace.id).components
         if home.locked_path and components.tokens.lookup(token) is not None:  # the error names the namespace
             raise build_locked_error(home)
-        return components.wrapping
+        return components
+
+    def run_request(self, request: Request) -> Awaitable[Response | None]:
+        """Handle a request on this node, like one that a client has just sent."""
+        return self._tree.boundary.handle(request)
 
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return the token tree of a descendant without opening it; the ledger schedules what the tree makes due."""

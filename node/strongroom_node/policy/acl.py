@@ -217,6 +217,11 @@ class ACL:
             and (permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation)))
         ]
 
+    def list_conditional_patterns(self) -> list[tuple[str, str]]:
+        """Return the policy name and the pattern of each rule that has conditions."""
+        rules = (*self._shared.rules, *self._own.rules)
+        return [(policy, pattern) for policy, pattern, rule in rules if rule.has_conditions]
+
     def find_permission(self, operation: Operation, path: str) -> Permission | None:
         """Return the deciding permission, taking leading and trailing slashes and open denials into account."""
         path = path.lstrip("/")

@@ -17,7 +17,7 @@ from strongroom_node.sdk.errors import format_multierror
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
-UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
+UNENFORCED_KEYS: Final = ("mfa_methods",)
 """Conditions that are not implemented. A rule with one becomes a deny rule."""
 _CONDITION_KEYS: Final = frozenset({"control_group", "mfa_methods", "subscribe_event_types"})
 _COMMON_KEYS: Final = frozenset({"capabilities"})

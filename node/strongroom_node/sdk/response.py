@@ -160,6 +160,7 @@ class Response(msgspec.Struct):
 
 
 WARNING_HEADER: Final = "X-Strongroom-Warning"
+APPROVAL_HEADER: Final = "X-Strongroom-Approval"
 
 
 def build_empty_response(text: str) -> Response:

@@ -18,7 +18,7 @@ async def authorize_self_service(components: Components, request: Request) -> AC
         raise BadRequest(f"a token with limited uses cannot call {request.path}")
     acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
     is_denied = acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY
-    if is_denied or acl.find_conditional_permissions(Operation.UPDATE, request.path):
+    if is_denied or acl.find_conditional_permissions(request.operation, request.path):
         raise deny_request(request)
     return acl
 

@@ -24,7 +24,10 @@ async def echo_data_for_wrapping(engine: "SystemEngine", request: Request) -> Re
 
 
 async def unwrap_response(engine: "SystemEngine", request: Request) -> Response | None:
-    """Return the wrapped response as it would originally have been sent."""
+    """Return the wrapped response as it would originally have been sent, or run an approved request."""
+    token = request.get("token", "") or request.token
+    if engine.components.approvals.is_pending(token):
+        return await engine.components.approvals.execute(request, token)
     body = await engine.components.wrapping.unwrap(request, request.get("token", ""))
     return Response(raw=EncodedResponse(200, body)) if body else None
 

@@ -70,6 +70,7 @@ async def _create_token(
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
     draft = creation.draft_token(requested, parent, role, context)
+    await support.require_conditions_kept(request, draft.entry)
     token, entry = await engine.store.create(draft.entry, token=requested.id)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     missing = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]

@@ -6,7 +6,8 @@ from typing import Final
 ROOT: Final = "root"
 DEFAULT: Final = "default"
 WRAPPING: Final = "response-wrapping"
-NOT_ASSIGNABLE: Final = frozenset({WRAPPING, "control-group"})
+CONTROL_GROUP: Final = "control-group"
+NOT_ASSIGNABLE: Final = frozenset({WRAPPING, CONTROL_GROUP})
 
 
 def sanitize_policies(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:

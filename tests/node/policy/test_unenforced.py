@@ -1,4 +1,4 @@
-"""A rule with a restriction that is not implemented grants nothing, and no other rule grants in its place."""
+"""A rule with a restriction that cannot be enforced grants nothing, and no other rule grants in its place."""
 
 import json
 
@@ -9,7 +9,7 @@ from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.errors import PermissionDenied
 
-FACTOR = 'factor "ops" { identity { group_names = ["ops"]\n approvals = 2 } }'
+FACTOR = 'factor "ops" { identity { group_names = ["ops"]\n approvals = 0 } }'
 RESTRICTIONS = [f"control_group = {{ {FACTOR} }}", f"control_group {{ {FACTOR} }}", 'mfa_methods = ["phone"]']
 
 
@@ -63,9 +63,8 @@ async def test_write_warns_and_explanation_names_the_restriction():
         denial = await node.expect_error("read", "secret/data/x", await node.token("gated"))
         query = {"path": "secret/data/x", "operation": "read", "policies": ["gated"]}
         explanation = (await node.request("update", "sys/explain", "root", query)).data
-    assert written.warnings == ['path "secret/data/x": control_group is not supported, so this rule denies all access']
+    reason = "control_group is invalid (approvals must be a whole number of at least 1)"
+    assert written.warnings == [f'path "secret/data/x": {reason}, so this rule denies all access']
     assert isinstance(denial, PermissionDenied)
-    assert explanation["summary"] == (
-        'Denied by policy "gated", line 1: control_group is not supported, so the rule denies all access.'
-    )
+    assert explanation["summary"] == (f'Denied by policy "gated", line 1: {reason}, so the rule denies all access.')
     assert not explanation["suggested_rule"]

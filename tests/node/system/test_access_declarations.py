@@ -18,6 +18,7 @@ UNAUTHENTICATED = """
     wrapping/pubkey:read
 """
 ANY_TOKEN = """
+    control-group/deny:update control-group/pending:read
     explain:update internal/ui/mounts/{path+}:read internal/ui/namespaces:read search:update watch:update
 """
 SUDO = """

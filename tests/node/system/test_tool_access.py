@@ -1,6 +1,7 @@
 """Under generated policies, a tool reveals and changes only what its token can through the ordinary API.
 
-Each case runs one tool, and then sends the ordinary requests with the same token. A failure prints its policy.
+Each case runs one tool, and then sends the ordinary requests with the same token. One that waits for approval
+counts as denied. A failure prints its policy.
 """
 
 import json
@@ -26,6 +27,7 @@ CONSTRAINTS = (
     'denied_parameters = { "custom_metadata" = [] "versions" = [] }',
     'max_wrapping_ttl = "1m"',
 )
+CONTROLLED = ("", '"read"', '"create", "update"', '"delete"', '"list"')
 LIVE = ("a/changed", "a/tagged", "a/b/history", "b/created", "b/deleted")
 REMOVED = ("a/removed-tagged", "b/removed")
 LOCATIONS = ("a/", "a/b/", "b/", "")
@@ -39,15 +41,24 @@ def format_rule(pattern, capabilities, constraint=""):
     return f'path "{pattern}" {{ capabilities = {json.dumps(list(capabilities))} {constraint} }}\n'
 
 
+def format_control_group(controlled):
+    identity = 'identity { group_names = ["security"]\n approvals = 1 }'
+    return f'control_group {{ factor "f" {{ controlled_capabilities = [{controlled}]\n {identity} }} }}'
+
+
 def generate_kv_policy(generator):
     """Allow everything and then restrict a few paths, so that many requests just pass or just fail."""
     policy = format_rule("sys/*", ["update"]) + format_rule("kv/*", CAPABILITIES)
     for _ in range(generator.randint(1, 2)):
         prefix = generator.choice(["data", "data", "metadata", "metadata", "undelete"])
         rest = generator.choice(["*", "*", "*", "a/*", "b/*", "c/*", "+/b/*", "a/", "a/b/", "b/", *LIVE[:2]])
-        kind = generator.choice(["deny", "constrain", "drop", "drop", "forbid writes", "forbid writes"])
+        kind = generator.choice(
+            ["deny", "constrain", "control", "control", "drop", "drop", "forbid writes", "forbid writes"]
+        )
         capabilities = generator.sample(CAPABILITIES, generator.randint(3, 4) if kind == "drop" else 5)
         constraint = generator.choice(CONSTRAINTS) if kind == "constrain" else ""
+        if kind == "control":
+            constraint = format_control_group(generator.choice(CONTROLLED))
         capabilities = {"deny": ["deny"], "forbid writes": ["read", "list", "delete"]}.get(kind, capabilities)
         policy += format_rule(f"kv/{prefix}/{rest}", capabilities, constraint)
     return policy
@@ -65,13 +76,18 @@ class Case:
         await self.node.policy("generated", policy)
 
     async def send(self, operation, path, /, **data):
-        """Return the response's data, which is empty if nothing was found or done, or None if it is denied."""
+        """Return the response's data, which is empty if nothing was found or done, or None if it was not run."""
         try:
             response = await self.node.request(operation, path, self.token, **data)
         except PermissionDenied:
             return None
         except (BadRequest, NotFound):
             return {}
+        if response is not None and response.wrap_info is not None:
+            await self.node.request(
+                "update", "sys/control-group/deny", self.token, accessor=response.wrap_info.accessor
+            )
+            return None
         return (response and response.data) or {}
 
     async def require(self, operation, path, /, **data):
@@ -261,7 +277,8 @@ async def test_lease_owners_shows_and_revokes_only_what_the_token_can_with_ordin
         login = node.core.components.tokens.lookup(token).lease_id
         segments = (["lookup", "revoke", "revoke-prefix"], ["auth/*", "ssh/*", "+/creds/r/*", "ssh/creds/r/", "x/*"])
         denied = ["sys/leases/" + "/".join(map(case.generator.choice, segments)) for _ in range(2)]
-        denials = "".join(format_rule(pattern, ["deny"]) for pattern in denied)
+        restriction = ([*CAPABILITIES, "sudo"], format_control_group("")) if number % 2 else (["deny"],)
+        denials = "".join(format_rule(pattern, *restriction) for pattern in denied)
         await case.set_policy(format_rule("sys/leases/*", [*CAPABILITIES, "sudo"]) + denials)
         shown = [await case.send("list", "sys/leases/owners"), await case.send("read", f"sys/leases/owners/{owner_id}")]
         for path in ("ssh/creds/r", "auth/token/create"):

@@ -44,7 +44,9 @@ BODY_BYTES_MAX: Final = 2 << 20
 _WRITE: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
-DENIABLE_PATHS: Final = frozenset({"sys/explain", "sys/search", "sys/watch"})
+DENIABLE_PATHS: Final = frozenset(
+    {"sys/control-group/deny", "sys/control-group/pending", "sys/explain", "sys/search", "sys/watch"}
+)
 """Paths that need no policy, but whose handlers honor a `deny`."""
 
 _PRECEDENCE: Final = (

@@ -20,7 +20,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.kv_tools.search_cursor import (
@@ -114,13 +114,17 @@ class _LeaseScan:
             self._scanned_count += 1
 
     def _is_denied(self, lease: OwnedLease) -> bool:
-        """Return whether a `deny` applies to the path that issued a lease, or to a request that names it."""
+        """Return whether a `deny` applies to a lease's issuing path, or a `deny` or condition to a request for it."""
         if self._acl.is_root:
             return False
         names = (lease.id, get_folder(lease.id))
         return self._paths.is_denied(lease.path) or any(
-            is_explicitly_denied(self._acl, prefix + name) for prefix in self._prefixes for name in names
+            self._is_restricted(prefix + name) for prefix in self._prefixes for name in names
         )
+
+    def _is_restricted(self, path: str) -> bool:
+        operation = Operation.LIST if path.endswith("/") else Operation.UPDATE
+        return is_explicitly_denied(self._acl, path) or bool(self._acl.find_conditional_permissions(operation, path))
 
 
 async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:

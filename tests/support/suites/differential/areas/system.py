@@ -52,6 +52,7 @@ NOT_COMPARED = {
     "/sys/internal/specs/openapi": "changes nothing",
     "/sys/wrapping/lookup": "changes nothing",
     "/sys/loggers*": "names each server's own loggers",
+    "/sys/config/control-group": "needs Vault Enterprise",
     "/sys/namespaces/{}": "needs Vault Enterprise",
     "/sys/storage/raft/snapshot-auto/*": "needs Vault Enterprise",
     "/sys/plugins/catalog/*": "needs a plugin binary; tests/interop/plugins compares it",

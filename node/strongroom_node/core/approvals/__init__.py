@@ -1,0 +1,1 @@
+"""Control groups: requests that wait for approval, and run once when they are unwrapped. See ADR 0061."""

@@ -1,0 +1,77 @@
+"""Decide whose approvals count, from the current state of entities and groups."""
+
+from collections.abc import Iterable, Mapping
+
+from strongroom_node.core.approvals.records import Participant, PendingRequest, RequiredFactor
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.token import TokenEntry
+
+
+class Approvers:
+    """Resolves the participants of one namespace's requests.
+
+    `stores` has the identity stores from the root namespace down to this one, by the value of `TokenEntry.namespace`.
+    """
+
+    def __init__(self, stores: Mapping[str, IdentityStore]) -> None:
+        self._stores = stores
+
+    def identify(self, entry: TokenEntry, now: float, reason: str = "") -> Participant:
+        """Return the caller with this token as a participant. Its entity ID is empty if it has no entity."""
+        entity = self._stores[entry.namespace].get_entity(entry.entity_id)
+        entity_id, name = ("", "") if entity is None else (entity.id, entity.name)
+        return Participant(entity_id, name, entry.namespace, now, reason)
+
+    def is_same_entity(self, first: Participant, second: Participant) -> bool:
+        """Return whether two participants are one entity now, for example after a merge."""
+        return bool(first.entity_id) and self._resolve_id(first) == self._resolve_id(second)
+
+    def is_member(self, participant: Participant, factor: RequiredFactor) -> bool:
+        """Return whether a participant is an enabled, direct or indirect member of one of a factor's groups.
+
+        The groups are looked up in the policy's namespace. A tenant could otherwise create a group of the same name.
+        """
+        context = self._resolve_context(participant, factor.namespace)
+        if context is None:
+            return False
+        store = self._stores[factor.namespace]
+        groups = (*map(store.get_group_by_name, factor.group_names), *map(store.get_group, factor.group_ids))
+        member_of = {group.id for group in context.groups}
+        return any(group is not None and group.id in member_of for group in groups)
+
+    def may_approve(self, participant: Participant, pending: PendingRequest, factor: RequiredFactor) -> bool:
+        """Return whether a participant's approval would count for a factor."""
+        is_excluded = not factor.self_authorization and self.is_same_entity(participant, pending.requester)
+        return not is_excluded and self.is_member(participant, factor)
+
+    def list_counted(self, pending: PendingRequest, factor: RequiredFactor) -> list[Participant]:
+        """Return the authorizations that count for a factor now, at most one for each entity."""
+        counted: dict[tuple[str, str], Participant] = {}
+        for approver in pending.authorizations:
+            if self.may_approve(approver, pending, factor):
+                counted.setdefault(self._resolve_id(approver), approver)
+        return list(counted.values())
+
+    def is_approved(self, pending: PendingRequest, factors: Iterable[RequiredFactor]) -> bool:
+        """Return whether a request is not denied, and has enough authorizations for each of these factors."""
+        return pending.denial is None and all(
+            len(self.list_counted(pending, factor)) >= factor.approvals for factor in factors
+        )
+
+    def _resolve_id(self, participant: Participant) -> tuple[str, str]:
+        entity = self._stores[participant.namespace].get_entity(participant.entity_id)
+        return participant.namespace, participant.entity_id if entity is None else entity.id
+
+    def _resolve_context(self, participant: Participant, namespace: str) -> IdentityContext | None:
+        """Return an active entity as a namespace sees it; None also if the entity's home is below that namespace."""
+        homes = list(self._stores)
+        start, end = homes.index(participant.namespace), homes.index(namespace)
+        if not participant.entity_id or start > end:
+            return None
+        entity = self._stores[participant.namespace].resolve(participant.entity_id)
+        if not entity.is_active:
+            return None
+        for home in homes[start + 1 : end + 1]:
+            entity = self._stores[home].resolve_guest(entity)
+        return entity.context

@@ -1,0 +1,109 @@
+"""The records of a request that waits for approval. No I/O."""
+
+import hashlib
+import hmac
+from typing import Final
+
+import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from strongroom_node.policy.permission import Decision
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.request import Operation
+from strongroom_node.sdk.token import TokenEntry, derive_client_id
+
+_NONCE: Final = bytes(12)
+"""Each key is derived from a new random token, and encrypts one message."""
+
+
+class RequiredFactor(msgspec.Struct, frozen=True):
+    """A factor of a control group. Its groups are those of `namespace`, where its policy is; empty for root."""
+
+    name: str
+    approvals: int
+    group_names: tuple[str, ...]
+    group_ids: tuple[str, ...]
+    self_authorization: bool
+    namespace: str
+
+
+class Participant(msgspec.Struct, frozen=True):
+    """A caller that has requested, approved or denied, at `time` in Unix seconds. `namespace` is its token's home."""
+
+    entity_id: str
+    entity_name: str
+    namespace: str
+    time: float
+    reason: str = ""
+
+
+class PendingRequest(msgspec.Struct, frozen=True):
+    """A request that waits for approval, without its data. `key` and `accessor` are those of its wrapping token."""
+
+    key: str
+    accessor: str
+    expire_time: float
+    path: str
+    operation: Operation
+    requester: Participant
+    requester_token_key: str
+    display_name: str
+    client: str
+    """Groups the requests that count towards one requester's limit."""
+    factors: tuple[RequiredFactor, ...]
+    passed_mfa_methods: tuple[str, ...] = ()
+    authorizations: tuple[Participant, ...] = ()
+    denial: Participant | None = None
+
+
+class ControlGroupConfig(msgspec.Struct, frozen=True):
+    """The settings of `sys/config/control-group`. `max_ttl` is in seconds; 0 for no limit."""
+
+    max_ttl: float = 0.0
+
+
+decode_pending: Final = msgspec.json.Decoder(PendingRequest).decode
+decode_config: Final = msgspec.json.Decoder(ControlGroupConfig).decode
+
+
+def list_factors(decision: Decision, entry: TokenEntry) -> tuple[RequiredFactor, ...]:
+    """Return the distinct factors that a decision requires of the caller with this token."""
+    homes = _list_homes(decision.control_group_namespaces, len(decision.control_groups), entry)
+    factors = (
+        RequiredFactor(
+            factor.name, factor.approvals, factor.group_names, factor.group_ids, factor.self_authorization, home
+        )
+        for group, home in zip(decision.control_groups, homes, strict=True)
+        for factor in group.factors
+    )
+    return tuple(dict.fromkeys(factors))
+
+
+def list_mfa_methods(decision: Decision, entry: TokenEntry) -> tuple[str, ...]:
+    """Return the MFA methods that a decision requires, each prefixed with the namespace of its policy."""
+    homes = _list_homes(decision.mfa_namespaces, len(decision.mfa_methods), entry)
+    return tuple(f"{home}/{method}" for method, home in zip(decision.mfa_methods, homes, strict=True))
+
+
+def _list_homes(namespaces: tuple[Namespace, ...], count: int, entry: TokenEntry) -> list[str]:
+    return [namespace.token_home for namespace in namespaces] or [entry.namespace] * count
+
+
+def derive_client(entry: TokenEntry, entity_id: str) -> str:
+    """Derive `PendingRequest.client`. Tokens without an entity are one client if they have the same policies."""
+    client_id = entity_id or derive_client_id(entry.policies, entry.namespace)
+    return hashlib.sha256(f"{entry.namespace}/{client_id}".encode()).hexdigest()[:32]
+
+
+def encrypt_call(wrapping_token: str, call: bytes) -> bytes:
+    """Encrypt an encoded request. It has the requester's token, which nobody must learn from the store alone."""
+    return _derive_cipher(wrapping_token).encrypt(_NONCE, call, None)
+
+
+def decrypt_call(wrapping_token: str, ciphertext: bytes) -> bytes:
+    """Reverse `encrypt_call`."""
+    return _derive_cipher(wrapping_token).decrypt(_NONCE, ciphertext, None)
+
+
+def _derive_cipher(wrapping_token: str) -> AESGCM:
+    return AESGCM(hmac.digest(wrapping_token.encode(), b"control group request", "sha256"))

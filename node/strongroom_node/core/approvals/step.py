@@ -1,0 +1,265 @@
+"""The approval step of the pipeline: stores a controlled request, and later runs it at most once.
+
+An unwrap sends the stored request through the whole pipeline again, with the requester's token. Right before the engine
+is called, this step deletes the request and waits for that to commit. Of any number of unwraps, only one gets that far.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import unquote
+
+import msgspec
+from multidict import CIMultiDict
+
+from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.approvals.approvers import Approvers
+from strongroom_node.core.approvals.records import (
+    Participant,
+    PendingRequest,
+    derive_client,
+    list_factors,
+    list_mfa_methods,
+)
+from strongroom_node.core.approvals.redaction import select_readable_data
+from strongroom_node.core.approvals.store import ApprovalStore
+from strongroom_node.core.wrapping import INVALID_TOKEN
+from strongroom_node.events.sender import ScopedEventSender
+from strongroom_node.ha.wire import WireInvalid, decode_request, encode_request
+from strongroom_node.policy.permission import Decision
+from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied, RequestTooLarge, Unavailable
+from strongroom_node.sdk.internal.envelope import build_envelope_dict
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import APPROVAL_HEADER, EncodedResponse, Response
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_storage.transaction import Transaction
+
+REASON_HEADER: Final = "X-Strongroom-Reason"
+REASON_CHARACTERS_MAX: Final = 1024
+"""A few sentences."""
+
+DEFAULT_TTL_SECONDS: Final = 24 * 3600.0
+"""Vault's default."""
+
+CALL_BYTES_MAX: Final = 256 << 10
+"""The size of a stored request with its headers. A namespace's pending requests then take at most about 512 MiB."""
+
+NOT_APPROVED: Final = "request needs further approval"
+"""Vault's message, which clients match."""
+
+_EVENT_TEXT_BYTES_MAX: Final = 512
+"""Four texts of this size fit into an event."""
+
+_FORMAT: Final = 4
+"""Older nodes cannot unwrap a pending request."""
+
+
+@dataclass(slots=True)
+class ApprovalState:
+    """The value of `Request.approval`."""
+
+    decision: Decision | None = None
+    """The policy decision, if it has control groups."""
+    approved: PendingRequest | None = None
+    """The request that an unwrap is running."""
+
+
+class ApprovalStep:
+    """Defers and runs the controlled requests of one namespace.
+
+    `run_request` handles a request from the start. `find_home` returns the step of a token's namespace, or None if that
+    is this one.
+    """
+
+    def __init__(
+        self,
+        store: ApprovalStore,
+        acl_resolver: ACLResolver,
+        events: ScopedEventSender,
+        now: Callable[[], float],
+        run_request: Callable[[Request], Awaitable[Response | None]],
+        find_home: Callable[[str], "ApprovalStep | None"],
+    ) -> None:
+        self.store = store
+        self._acl_resolver = acl_resolver
+        self._events = events
+        self._now = now
+        self._run_request = run_request
+        self._find_home = find_home
+
+    @property
+    def approvers(self) -> Approvers:
+        """Return the resolver of participants. Do not keep it across an `await`: an ancestor may be closed."""
+        return Approvers(self._acl_resolver.list_identity_stores())
+
+    def emit_event(self, tx: Transaction, action: str, pending: PendingRequest, actor: Participant) -> None:
+        """Add the event `control-group/<action>` to a transaction."""
+        if not self._events.is_enabled:
+            return
+        texts = {
+            "request_path": pending.path,
+            "requester": pending.requester.entity_name or pending.display_name,
+            "entity_name": actor.entity_name,
+            "reason": actor.reason,
+        }
+        metadata = {
+            "path": "sys/control-group/request",
+            "operation": action,
+            "modified": "false",
+            "accessor": pending.accessor,
+            "request_operation": pending.operation.value,
+            "approved": "true" if self.approvers.is_approved(pending, pending.factors) else "false",
+            **{name: text.encode()[:_EVENT_TEXT_BYTES_MAX].decode(errors="ignore") for name, text in texts.items()},
+        }
+        self._events.emit(tx, f"control-group/{action}", metadata)
+
+    # --- in the policy step
+
+    def admit(self, request: Request, decision: Decision) -> None:
+        """Mark a request as controlled. Raises PermissionDenied if it could never run."""
+        declaration = request.declaration
+        if declaration is not None and (declaration.where is Where.OWN or declaration.streams):
+            raise PermissionDenied(
+                "permission denied: the request needs approval, but a request for one node or for a stream cannot wait"
+            )
+        if not self.store.view.is_format_readable(_FORMAT):
+            raise PermissionDenied(
+                f"permission denied: the request needs approval, and that needs storage format {_FORMAT}, which not "
+                "all nodes of this cluster support yet"
+            )
+        if request.written:  # the active node was lost after it stored the request, and the token is lost with it
+            raise Unavailable("the response to a request that needs approval cannot be rebuilt")
+        request.approval = ApprovalState(decision, _get_approved(request))
+
+    def has_passed_mfa(self, request: Request, decision: Decision) -> bool:
+        """Return whether a request runs an approved one, which passed all of the decision's MFA methods when sent."""
+        approved = _get_approved(request)
+        if approved is None or request.auth is None:
+            return False
+        return set(list_mfa_methods(decision, request.auth)) <= set(approved.passed_mfa_methods)
+
+    # --- before the engine is called
+
+    async def defer_or_claim(self, request: Request, mount: Mount) -> Response | None:
+        """Return the response for a request that now waits for approval, or None if the request may run."""
+        state: ApprovalState = request.approval
+        if request.auth is None:
+            raise PermissionDenied
+        if state.approved is not None:
+            await self._claim(request, request.auth, state.approved.key, state.decision)
+            return None
+        if state.decision is None:
+            raise PermissionDenied
+        return await self._defer(request, request.auth, mount, state.decision)
+
+    async def _defer(self, request: Request, entry: TokenEntry, mount: Mount, decision: Decision) -> Response:
+        call = _encode_call(request)
+        # Approvers see the data as it will be decoded for the engine.
+        data = select_readable_data(request, decode_request(call).data, mount)
+        requester = self.approvers.identify(entry, self._now(), _parse_reason(request))
+        draft = PendingRequest(
+            key="",
+            accessor="",
+            expire_time=0.0,
+            path=request.path,
+            operation=request.operation,
+            requester=requester,
+            requester_token_key=entry.key,
+            display_name=entry.display_name,
+            client=derive_client(entry, requester.entity_id),
+            factors=list_factors(decision, entry),
+            passed_mfa_methods=list_mfa_methods(decision, entry),
+        )
+        ttl = min((group.ttl for group in decision.control_groups if group.ttl), default=DEFAULT_TTL_SECONDS)
+        ttl = min(ttl, self.store.get_config().max_ttl or ttl)
+        with self.store.view.transaction() as tx:
+            info, pending = self.store.create_in(tx, draft, ttl, call, data)
+            self.emit_event(tx, "request", pending, requester)
+        await tx.commit()
+        warning = "approval required: the request has not run; unwrap the wrapping token once it is approved"
+        return Response(wrap_info=info, warnings=[warning], headers={APPROVAL_HEADER: "pending"})
+
+    async def _claim(self, request: Request, entry: TokenEntry, key: str, decision: Decision | None) -> None:
+        """Delete an approved request, and wait until that is committed. Raises BadRequest or PermissionDenied."""
+        with self.store.view.transaction() as tx:
+            pending = self.store.get_in(tx, key)
+            if pending is None:
+                raise BadRequest(INVALID_TOKEN)
+            self._require_approved(pending)
+            if decision is not None and not self.approvers.is_approved(pending, list_factors(decision, entry)):
+                raise BadRequest("the policies now require other approvals; send the request again")
+            if request.operation is not pending.operation:
+                raise BadRequest(
+                    f'"{pending.operation}" was approved, but the target has been created or deleted since; '
+                    "send the request again"
+                )
+            self.store.remove_in(tx, pending)
+            self.emit_event(tx, "execute", pending, pending.requester)
+        await tx.commit()
+
+    def _require_approved(self, pending: PendingRequest) -> None:
+        if (denial := pending.denial) is not None:
+            reason = f": {denial.reason}" if denial.reason else ""
+            raise PermissionDenied(f"request was denied by {denial.entity_name}{reason}")
+        if not self.approvers.is_approved(pending, pending.factors):
+            raise BadRequest(NOT_APPROVED)
+
+    # --- for `sys/wrapping/unwrap`
+
+    def is_pending(self, token: str) -> bool:
+        """Return whether a token of any namespace is the wrapping token of a controlled request."""
+        return (self._find_home(token) or self).store.find_by_token(token) is not None
+
+    async def execute(self, unwrap: Request, token: str) -> Response | None:
+        """Run the approved request of a wrapping token, and return its encoded response. Raises RequestError."""
+        if (home := self._find_home(token)) is not None:
+            return await home.execute(unwrap, token)
+        pending = self.store.find_by_token(token)
+        if pending is None:
+            raise BadRequest(INVALID_TOKEN)
+        self._require_approved(pending)  # a premature unwrap must not cost a use of the requester's token
+        request = decode_request(self.store.read_call(pending, token))
+        request.id = f"{unwrap.id}.1"
+        request.remote_address, request.remote_port = unwrap.remote_address, unwrap.remote_port
+        request.approval = ApprovalState(approved=pending)
+        try:
+            response = await self._run_request(request)
+        except InvalidToken:  # an agent would take this for the end of its own token
+            raise PermissionDenied("permission denied: the requester's token is no longer valid") from None
+        if response is None or response.raw is not None:
+            return response
+        status = response.status or (404 if response.missing else 200)
+        body = msgspec.json.encode(build_envelope_dict(request.id, response))
+        return Response(raw=EncodedResponse(status, body), headers=response.headers)
+
+
+def _get_approved(request: Request) -> PendingRequest | None:
+    state: ApprovalState | None = request.approval
+    return None if state is None else state.approved
+
+
+def _encode_call(request: Request) -> bytes:
+    """Encode a request without its MFA credentials, which are used up. Raises RequestTooLarge."""
+    headers = CIMultiDict(request.headers)
+    headers.popall("X-Vault-MFA", None)
+    try:
+        call = encode_request(msgspec.structs.replace(request, headers=headers))
+    except WireInvalid as error:
+        raise BadRequest("the request needs approval, but cannot be stored") from error
+    if len(call) > CALL_BYTES_MAX:
+        raise RequestTooLarge(f"a request that needs approval has at most {CALL_BYTES_MAX} bytes")
+    return call
+
+
+def _parse_reason(request: Request) -> str:
+    reason = unquote(request.headers.get(REASON_HEADER, ""))
+    require_printable_reason(reason)
+    return reason
+
+
+def require_printable_reason(reason: str) -> None:
+    """Raise BadRequest for a long reason, or one whose control characters could disguise a request on a terminal."""
+    if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
+        raise BadRequest(f"a reason is one line of at most {REASON_CHARACTERS_MAX} printable characters")

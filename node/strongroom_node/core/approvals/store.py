@@ -1,0 +1,156 @@
+"""The storage of requests that wait for approval.
+
+A request's records are in the cubbyhole of its wrapping token, whose policy cannot read them. They expire, are revoked
+and count towards a namespace's limits with that token, also when the request's mount is disabled or moved.
+`sys/control-group/pending/` indexes the tokens. An entry of the
+index outlives a token that expires or is revoked, until a later request removes it.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.core.approvals.records import (
+    ControlGroupConfig,
+    PendingRequest,
+    decode_config,
+    decode_pending,
+    decrypt_call,
+    encrypt_call,
+)
+from strongroom_node.core.wrapping import INVALID_TOKEN, ResponseWrapper, WrapRecord
+from strongroom_node.sdk.errors import BadRequest, TooManyRequests
+from strongroom_node.sdk.response import WrapInfo
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.policies import CONTROL_GROUP
+from strongroom_node.tokens.store import TokenStore
+from strongroom_storage.scope import Scope
+from strongroom_storage.transaction import Transaction
+
+PENDING_MAX: Final = 1024
+"""Pending requests of one namespace. Each new request and each listing reads the whole index."""
+
+PENDING_PER_CLIENT_MAX: Final = 32
+"""More than approvers review for one requester, and a small part of `PENDING_MAX`."""
+
+_REMOVALS_MAX: Final = 64
+"""Obsolete index entries that one new request removes."""
+
+_INDEX: Final = "pending/"
+_CONFIG: Final = "config"
+_RECORD, _DATA, _CALL = "/approval", "/approval-data", "/approval-call"
+
+
+class ApprovalStore:
+    """The pending requests of one namespace, by the salted ID of their wrapping token. `now` returns Unix seconds."""
+
+    def __init__(self, scope: Scope, tokens: TokenStore, wrapping: ResponseWrapper, now: Callable[[], float]) -> None:
+        self.view = scope.view("sys/control-group/")
+        self._cubbyholes = scope.view("cubbyhole/")
+        self._tokens = tokens
+        self._wrapping = wrapping
+        self._now = now
+
+    def get_config(self) -> ControlGroupConfig:
+        """Return the namespace's settings."""
+        return self.view.get_checked(_CONFIG, decode_config) or ControlGroupConfig()
+
+    async def write_config(self, config: ControlGroupConfig) -> None:
+        """Replace the namespace's settings."""
+        with self.view.transaction() as tx:
+            tx.put(_CONFIG, msgspec.json.encode(config))
+        await tx.commit()
+
+    # --- reading
+
+    def find_by_token(self, token: str) -> PendingRequest | None:
+        """Return the request of a wrapping token, or None for any other token."""
+        return self._read_record(self._tokens.lookup(token))
+
+    def find_by_accessor(self, accessor: str) -> PendingRequest | None:
+        """Return the request of a wrapping token's accessor, or None for any other accessor."""
+        return self._read_record(self._tokens.lookup_accessor(accessor))
+
+    def find_by_key(self, key: str) -> PendingRequest | None:
+        """Return a request by one of the results of `list_keys`, unless it has ended."""
+        return self._read_record(self._tokens.lookup_key(key))
+
+    def list_keys(self) -> list[str]:
+        """Return the keys of all pending requests and of some that have ended, in the order of their expiry."""
+        return [_get_token_key(name) for name in self.view.list_page(_INDEX, limit=PENDING_MAX)]
+
+    def _read_record(self, entry: TokenEntry | None) -> PendingRequest | None:
+        if entry is None or entry.policies != (CONTROL_GROUP,):
+            return None
+        return self._cubbyholes.get_checked(entry.key + _RECORD, decode_pending)
+
+    def read_data(self, pending: PendingRequest) -> dict[str, Any]:
+        """Return the request's data, as far as it is stored for approvers."""
+        return msgspec.json.decode(self._cubbyholes.get(pending.key + _DATA) or b"{}", type=dict[str, Any])
+
+    def read_call(self, pending: PendingRequest, token: str) -> bytes:
+        """Return the encoded request, which only its wrapping token decrypts. Raises BadRequest."""
+        stored = self._cubbyholes.get(pending.key + _CALL)
+        if stored is None:
+            raise BadRequest(INVALID_TOKEN)
+        return decrypt_call(token, stored)
+
+    # --- writing, in a transaction of `view`
+
+    def get_in(self, tx: Transaction, key: str) -> PendingRequest | None:
+        """Return a request as the transaction sees it, or None if it has ended."""
+        if not self._tokens.is_usable(tx, key):
+            return None
+        return tx.at(self._cubbyholes).get_checked(key + _RECORD, decode_pending)
+
+    def create_in(
+        self, tx: Transaction, draft: PendingRequest, ttl: float, call: bytes, data: dict[str, Any]
+    ) -> tuple[WrapInfo, PendingRequest]:
+        """Store a request with a new token, whose key, accessor and expiry complete `draft`. Raises TooManyRequests."""
+        self._make_room(tx, draft.client)
+        info, entry = self._wrapping.create_token_in(tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP)
+        pending = replace(draft, key=entry.key, accessor=entry.accessor, expire_time=entry.expire_time)
+        cubbyhole_tx = tx.at(self._cubbyholes)
+        cubbyhole_tx.put(entry.key + _CALL, encrypt_call(info.token, call))
+        cubbyhole_tx.put(entry.key + _DATA, msgspec.json.encode(data))
+        self.put_in(tx, pending)
+        tx.put(_build_index_key(pending), b"")
+        return info, pending
+
+    def put_in(self, tx: Transaction, pending: PendingRequest) -> None:
+        """Store the new state of a request. A denial also deletes what the request would have sent."""
+        cubbyhole_tx = tx.at(self._cubbyholes)
+        cubbyhole_tx.put(pending.key + _RECORD, msgspec.json.encode(pending))
+        if pending.denial is not None:
+            cubbyhole_tx.delete(pending.key + _CALL)
+            cubbyhole_tx.delete(pending.key + _DATA)
+
+    def remove_in(self, tx: Transaction, pending: PendingRequest) -> None:
+        """Delete a request with its wrapping token."""
+        self._tokens.remove_in(tx, pending.key)
+        tx.delete(_build_index_key(pending))
+
+    def _make_room(self, tx: Transaction, client: str) -> None:
+        """Remove obsolete entries of the index, and raise TooManyRequests if there is still no room for a request."""
+        names = tx.list_page(_INDEX, limit=PENDING_MAX)
+        own_names = {name for name in names if f".{client}." in name}
+        candidates = names if len(names) == PENDING_MAX else {*own_names, *names[:_REMOVALS_MAX]}
+        obsolete = [name for name in candidates if not self._tokens.is_usable(tx, _get_token_key(name))]
+        if len(own_names.difference(obsolete)) >= PENDING_PER_CLIENT_MAX:
+            raise TooManyRequests(
+                f"a requester can have at most {PENDING_PER_CLIENT_MAX} requests that wait for approval; withdraw one"
+            )
+        if len(names) - len(obsolete) >= PENDING_MAX:
+            raise TooManyRequests(f"a namespace can have at most {PENDING_MAX} requests that wait for approval")
+        for name in obsolete[:_REMOVALS_MAX]:
+            tx.delete(_INDEX + name)
+
+
+def _build_index_key(pending: PendingRequest) -> str:
+    return f"{_INDEX}{int(pending.expire_time):012d}.{pending.client}.{pending.key}"
+
+
+def _get_token_key(index_name: str) -> str:
+    return index_name.rpartition(".")[2]

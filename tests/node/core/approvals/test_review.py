@@ -1,0 +1,126 @@
+"""What requesters and approvers see of a pending request, and what they may do with it."""
+
+import pytest
+
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+
+DENY = "sys/control-group/deny"
+
+
+async def test_own_foreign_and_repeated_approvals_do_not_count(team):
+    await team.set_members("alice", "bob", "carol")
+    pending = await team.defer()
+    assert not await team.approve(pending, "eve", "root", "bob")
+    await team.add_person("bob", "approver")
+    for name, message in (("alice", "cannot be approver"), ("bob", "already authorized")):
+        with pytest.raises(BadRequest, match=message):
+            await team.approve(pending, name)
+    await team.set_members("alice", "bob", "eve")
+    assert [approver["entity_name"] for approver in (await team.show(pending))["authorizations"]] == ["bob"]
+
+
+async def test_self_authorization_lets_the_requester_approve(team):
+    await team.policy("gated", team.build_rule(approvals=1, extra="self_auth_allowed = true"))
+    await team.set_members("alice")
+    assert await team.approve(await team.defer(), "alice")
+
+
+async def test_factors_of_all_policies_must_be_satisfied_also_by_indirect_members(team):
+    await team.policy("legal", team.build_rule("kv/*", approvals=1, group="legal", extra='ttl = "5m"'))
+    await team.set_members("eve", group="counsel")
+    counsel = (await team.send("root", "read", "identity/group/name/counsel")).data["id"]
+    await team.root("identity/group/name/legal", member_group_ids=[counsel])
+    await team.add_person("alice", "gated", "legal")
+    pending = await team.defer()
+    assert (pending.ttl, await team.approve(pending), await team.approve(pending, "eve")) == (300, False, True)
+
+
+async def test_pending_lists_what_the_caller_sent_or_may_approve(team):
+    entityless = await team.node.token("gated")
+    own, other = await team.defer(), await team.defer(entityless)
+    await team.add_person("carol", "default")  # a member without the capability
+    lists = {name: set(await team.list_pending(name)) for name in ("alice", "bob", "carol", "eve", "root", entityless)}
+    assert {name: accessors for name, accessors in lists.items() if accessors} == {
+        "alice": {own.accessor},
+        "bob": {own.accessor, other.accessor},
+        entityless: {other.accessor},
+    }
+
+
+async def test_values_are_shown_only_to_a_caller_who_could_read_them(team):
+    headers = {"X-Strongroom-Reason": "rotate%20f%C3%BCr INC-7"}
+    pending = await team.defer("alice", "update", "kv/data/prod/db", data={"password": "new"}, headers=headers)
+    await team.policy("reader", 'path "kv/data/prod/db" { capabilities = ["read"] }')
+    await team.add_person("carol", "approver", "reader")
+    views = {name: await team.show(pending, name) for name in ("alice", "bob", "carol")}
+    assert [view["request_data"]["data"]["password"] for view in views.values()] == ["<redacted>", "<redacted>", "new"]
+    assert [view["can_authorize"] for view in views.values()] == [False, True, True]
+    assert (views["bob"]["reason"], views["bob"]["request_entity"]["name"]) == ("rotate für INC-7", "alice")
+
+
+async def test_write_only_value_is_shown_to_nobody(team):
+    await team.root("sys/auth/userpass", type="userpass")
+    await team.policy("gated", team.build_rule("auth/userpass/*"))
+    pending = await team.defer("alice", "update", "auth/userpass/users/x", password="p", token_ttl="1h", pasword="p")
+    expected = {"password": "<redacted>", "token_ttl": "1h", "pasword": "<redacted>"}
+    assert (await team.show(pending, "root"))["request_data"] == expected
+
+
+async def test_denial_is_final_and_tells_the_requester_why(team):
+    pending = await team.defer()
+    await team.approve(pending)
+    with pytest.raises(PermissionDenied):
+        await team.send("eve", "update", DENY, accessor=pending.accessor)
+    await team.send("bob", "update", DENY, accessor=pending.accessor, reason="not today")
+    await team.send("carol", "update", DENY, accessor=pending.accessor, reason="too late")
+    with pytest.raises(PermissionDenied, match="request was denied by bob: not today"):
+        await team.unwrap(pending)
+    with pytest.raises(BadRequest, match="was denied"):
+        await team.approve(pending, "carol")
+    state = await team.show(pending)
+    assert (state["status"], state["approved"], state["denial"]["reason"]) == ("denied", False, "not today")
+
+
+async def test_requester_withdraws_a_request(team):
+    pending = await team.defer()
+    await team.approve(pending)
+    await team.send("alice", "update", DENY, accessor=pending.accessor)
+    with pytest.raises(BadRequest, match="not valid"):
+        await team.unwrap(pending)
+
+
+@pytest.mark.parametrize("path", ["request", "authorize", "deny"])
+async def test_accessor_of_another_kind_of_token_is_invalid(team, path):
+    wrapped = (await team.send("root", wrap=60.0)).wrap_info
+    for accessor in (wrapped.accessor, "unknown", ""):
+        with pytest.raises(BadRequest, match="accessor"):
+            await team.send("bob", "update", f"sys/control-group/{path}", accessor=accessor)
+
+
+async def test_every_step_emits_an_event_without_values(team):
+    log = team.node.core.components.node.event_log
+    await log.start_recording()
+    position = log.get_position()
+    headers = {"X-Strongroom-Reason": "%F0%9F%94%91" * 1024}
+    write = await team.defer("alice", "update", "kv/data/prod/db", data={"password": "s3cret"}, headers=headers)
+    await team.approve(write)
+    await team.unwrap(write)
+    read = await team.defer()
+    for name in ("bob", "alice"):
+        await team.send(name, "update", DENY, accessor=read.accessor)
+    events = [entry.event for entry in log.read_after(position, 100)]
+    steps = [
+        (event.metadata["operation"], event.metadata["entity_name"], event.metadata["approved"])
+        for event in events
+        if event.metadata["path"] == "sys/control-group/request"
+    ]
+    assert steps == [
+        ("request", "alice", "false"),
+        ("authorize", "bob", "false"),
+        ("authorize", "carol", "true"),
+        ("execute", "alice", "true"),
+        ("request", "alice", "false"),
+        ("deny", "bob", "false"),
+        ("withdraw", "alice", "false"),
+    ]
+    assert "s3cret" not in repr([event.metadata for event in events])

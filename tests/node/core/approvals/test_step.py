@@ -1,0 +1,303 @@
+"""A controlled request runs only after its approval, at most once, and only if it is still allowed."""
+
+import asyncio
+import json
+
+import pytest
+
+from strongroom_node.core.approvals import step, store
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    InvalidToken,
+    NotFound,
+    PermissionDenied,
+    RequestTooLarge,
+    TooManyRequests,
+)
+
+WRITE = ("alice", "update", "kv/data/prod/db")
+READ_ALL = 'path "kv/*" { capabilities = ["read"] }'
+
+
+async def test_request_runs_once_after_the_last_approval(team):
+    pending = await team.defer()
+    assert (pending.ttl, pending.creation_path) == (3600, "kv/data/prod/db")
+    for approver in ("bob", "carol"):
+        with pytest.raises(BadRequest, match="request needs further approval"):
+            await team.unwrap(pending)
+        assert await team.approve(pending, approver) == (approver == "carol")
+    response = await team.send("eve", "update", "sys/wrapping/unwrap", token=pending.token)
+    assert json.loads(response.raw.body)["data"]["data"] == {"password": "hunter2"}
+    with pytest.raises(BadRequest, match="wrapping token is not valid"):
+        await team.unwrap(pending)
+    assert team.node.core.components.approvals.store.list_keys() == []
+
+
+async def test_one_of_many_concurrent_unwraps_runs_the_write(team):
+    pending = await team.defer(*WRITE, data={"password": "new"})
+    await team.approve(pending)
+    assert await team.read_version() == 1
+    results = await asyncio.gather(*(team.unwrap(pending) for _ in range(8)), return_exceptions=True)
+    assert sorted(type(result).__name__ for result in results) == ["BadRequest"] * 7 + ["dict"]
+    assert await team.read_version() == 2
+
+
+async def test_unwrap_returns_the_status_of_the_request_and_uses_up_the_approval(team):
+    deletion, missing, deleted = [
+        await team.defer("alice", operation, f"kv/data/prod/{name}")
+        for operation, name in (("delete", "db"), ("read", "none"), ("read", "db"))
+    ]
+    for pending in (deletion, missing, deleted):
+        await team.approve(pending)
+    assert await team.unwrap(deletion) is None
+    with pytest.raises(NotFound):
+        await team.unwrap(missing)
+    assert (await team.node.request("update", "sys/wrapping/unwrap", deleted.token)).raw.status == 404
+    assert await team.list_pending("alice") == []
+
+
+async def test_requested_wrapping_applies_to_the_final_response(team):
+    pending = await team.defer(wrap=60.0)
+    await team.approve(pending)
+    wrapped = (await team.unwrap(pending))["wrap_info"]
+    response = await team.node.request("update", "sys/wrapping/unwrap", wrapped["token"])
+    assert (wrapped["ttl"], b"hunter2" in response.raw.body) == (60, True)
+
+
+async def test_pending_token_can_be_looked_up_but_not_rewrapped_or_used_to_read_its_records(team):
+    pending = await team.defer()
+    lookup = await team.send("root", "update", "sys/wrapping/lookup", token=pending.token)
+    assert lookup.data["creation_path"] == "kv/data/prod/db"
+    with pytest.raises(BadRequest, match="cannot be rewrapped"):
+        await team.send("root", "update", "sys/wrapping/rewrap", token=pending.token)
+    for name in ("response", "approval", "approval-call", "approval-data"):
+        for operation in ("read", "update"):
+            with pytest.raises(PermissionDenied):
+                await team.send(pending.token, operation, f"cubbyhole/{name}")
+    await team.approve(pending)
+    assert await team.unwrap(pending)
+
+
+async def test_store_does_not_reveal_the_requesters_token(team):
+    await team.defer()
+    cubbyholes = team.node.core.components.scope.view("cubbyhole/")
+    records = [cubbyholes.get(key) for key in cubbyholes.walk()]
+    assert len(records) == 4
+    assert not any(team.tokens["alice"].encode() in record for record in records)
+
+
+@pytest.mark.parametrize("change", ["revoke", "policy", "disable"])
+async def test_unwrap_is_denied_once_the_requester_has_lost_access(team, change):
+    pending = await team.defer()
+    await team.approve(pending)
+    if change == "revoke":
+        await team.root("auth/token/revoke", token=team.tokens["alice"])
+    elif change == "policy":
+        await team.policy("gated", team.build_rule("kv/data/other"))
+    else:
+        await team.root("identity/entity/name/alice", disabled=True)
+    with pytest.raises(PermissionDenied) as raised:
+        await team.unwrap(pending)
+    assert not isinstance(raised.value, InvalidToken)
+
+
+async def test_bound_cidrs_of_the_requester_apply_to_the_unwrap(team):
+    await team.root("auth/token/roles/people", token_bound_cidrs=["127.0.0.1/32"])
+    await team.add_person("alice", "gated")
+    pending = await team.defer()
+    await team.approve(pending)
+    with pytest.raises(PermissionDenied):
+        await team.node.request("update", "sys/wrapping/unwrap", pending.token, address="192.0.2.1")
+    assert await team.unwrap(pending)
+
+
+@pytest.mark.parametrize("change", ["leave", "disable", "delete", "merge with approver", "merge with requester"])
+async def test_approval_stops_counting_when_its_entity_changes(team, change):
+    pending = await team.defer()
+    await team.approve(pending)
+    if change == "leave":
+        await team.set_members("carol")
+    elif change == "disable":
+        await team.root("identity/entity/name/bob", disabled=True)
+    elif change == "delete":
+        await team.send("root", "delete", "identity/entity/name/bob")
+    else:
+        source = "carol" if change == "merge with approver" else "alice"
+        (alias,) = (await team.send("root", "read", f"identity/entity/name/{source}")).data["aliases"]
+        await team.send("root", "delete", f"identity/entity-alias/id/{alias['id']}")
+        await team.root(
+            "identity/entity/merge", from_entity_ids=[team.entities[source]], to_entity_id=team.entities["bob"]
+        )
+    with pytest.raises(BadRequest, match="needs further approval"):
+        await team.unwrap(pending)
+    assert (await team.show(pending, "root"))["factors"][0]["approved_by"] == 1
+
+
+async def test_stricter_policy_applies_to_an_approved_request(team):
+    pending = await team.defer()
+    await team.approve(pending)
+    await team.policy("gated", team.build_rule(approvals=3))
+    with pytest.raises(BadRequest, match="now require other approvals"):
+        await team.unwrap(pending)
+
+
+async def test_removed_control_group_does_not_release_a_request_or_let_it_run_twice(team):
+    pending = await team.defer()
+    await team.policy("gated", READ_ALL)
+    with pytest.raises(BadRequest, match="needs further approval"):
+        await team.unwrap(pending)
+    await team.approve(pending)
+    assert await team.unwrap(pending)
+    with pytest.raises(BadRequest):
+        await team.unwrap(pending)
+
+
+async def test_approved_create_does_not_overwrite_a_secret(team):
+    pending = await team.defer("alice", "update", "kv/data/prod/new", data={"k": "v"})
+    await team.approve(pending)
+    await team.root("kv/data/prod/new", data={"k": "other"})
+    with pytest.raises(BadRequest, match='"create" was approved'):
+        await team.unwrap(pending)
+
+
+async def test_approval_does_not_apply_to_another_mount_at_the_same_path(team):
+    pending = await team.defer()
+    await team.approve(pending)
+    await team.root("sys/remount", **{"from": "kv", "to": "old"})
+    await team.root("sys/mounts/kv", type="kv-v2")
+    with pytest.raises(BadRequest, match="not valid"):
+        await team.unwrap(pending)
+
+
+async def test_request_expires_at_the_lowest_ttl(team):
+    await team.policy("gated", team.build_rule(extra=""))
+    assert (await team.defer()).ttl == 24 * 3600
+    await team.root("sys/config/control-group", max_ttl="10m")
+    assert (await team.send("root", "read", "sys/config/control-group")).data == {"max_ttl": 600}
+    pending = await team.defer()
+    await team.approve(pending)
+    team.node.time += 601
+    with pytest.raises(BadRequest, match="not valid"):
+        await team.unwrap(pending)
+    assert pending.accessor not in await team.list_pending("alice")
+    await team.send("root", "delete", "sys/config/control-group")
+    assert (await team.defer()).ttl == 24 * 3600
+    assert len(team.node.core.components.approvals.store.list_keys()) == 2
+
+
+async def test_pending_requests_are_limited_per_entity_and_namespace(team, monkeypatch):
+    monkeypatch.setattr(store, "PENDING_PER_CLIENT_MAX", 2)
+    monkeypatch.setattr(store, "PENDING_MAX", 3)
+    first, _ = await team.defer(), await team.defer()
+    await team.add_person("alice", "gated")
+    with pytest.raises(TooManyRequests, match="a requester can have at most 2"):
+        await team.defer()
+    await team.add_person("dave", "gated")
+    await team.defer("dave")
+    with pytest.raises(TooManyRequests, match="a namespace can have at most 3"):
+        await team.defer("dave")
+    await team.root("auth/token/revoke-accessor", accessor=first.accessor)
+    await team.defer()
+
+
+async def test_invalid_request_is_rejected_before_it_waits(team):
+    with pytest.raises(RequestTooLarge):
+        await team.send(*WRITE, data={"k": "x" * step.CALL_BYTES_MAX})
+    with pytest.raises(BadRequest):
+        await team.send(*WRITE, data=7)
+    for reason in ("x" * 1025, "a%1B[2Jb"):
+        with pytest.raises(BadRequest, match="a reason is one line"):
+            await team.send("alice", headers={"X-Strongroom-Reason": reason})
+    assert await team.list_pending("alice") == []
+
+
+async def test_approval_does_not_replace_sudo_and_cannot_seal_another_node(team):
+    await team.policy("gated", team.build_rule("sys/audit") + team.build_rule("sys/seal").replace("list", "sudo"))
+    with pytest.raises(PermissionDenied):
+        await team.send("alice", "read", "sys/audit")
+    with pytest.raises(PermissionDenied, match="for one node or for a stream"):
+        await team.send("alice", "update", "sys/seal")
+
+
+async def test_control_groups_are_rejected_while_a_node_would_ignore_them(team, monkeypatch):
+    monkeypatch.setattr(team.node.core.store.barrier, "is_format_readable", lambda number: number < 4)
+    with pytest.raises(BadRequest, match="storage format 4"):
+        await team.policy("other", team.build_rule())
+    await team.policy("other", READ_ALL)
+    with pytest.raises(PermissionDenied, match="storage format 4"):
+        await team.send("alice")
+
+
+async def test_condition_applies_to_every_spelling_of_a_name(team):
+    await team.root("sys/auth/userpass", type="userpass")
+    broad_rule = 'path "auth/*" { capabilities = ["read"] }'
+    await team.policy("gated", team.build_rule("auth/userpass/users/Admin") + broad_rule)
+    await team.defer("alice", "read", "auth/userpass/users/aDMIN")
+
+
+@pytest.mark.parametrize("kind", ["service", "batch"])
+async def test_child_token_needs_the_approval_and_is_its_parents_entity(team, kind):
+    await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
+    await team.add_person("alice", "gated", "creator", "approver")
+    await team.set_members("alice", "bob", "carol")
+    pending = await team.defer((await team.send("alice", "update", "auth/token/create", type=kind)).auth.client_token)
+    with pytest.raises(BadRequest, match="cannot be approver"):
+        await team.approve(pending, "alice")
+    await team.approve(pending)
+    assert await team.unwrap(pending)
+
+
+@pytest.mark.parametrize("pattern", ["kv/data/prod/*", "kv/data/prod/db", "kv/+/prod/db", "+/data/prod/db"])
+@pytest.mark.parametrize(
+    ("path", "fields"),
+    [
+        ("create", {"policies": ["reader"]}),
+        ("create", {"policies": ["reader"], "type": "batch"}),
+        ("create-orphan", {"policies": ["gated"]}),
+        ("create/people", {"policies": ["gated"], "entity_alias": "second"}),
+    ],
+)
+async def test_new_token_cannot_shed_the_policy_or_the_entity(team, pattern, path, fields):
+    await team.policy("gated", team.build_rule(pattern))
+    await team.policy("reader", READ_ALL + '\npath "auth/token/create*" { capabilities = ["update"] }')
+    await team.add_person("alice", "gated", "reader")
+    with pytest.raises(BadRequest, match='policy "gated" requires approval'):
+        await team.send("alice", "update", f"auth/token/{path}", **fields)
+
+
+async def test_new_token_without_access_to_controlled_paths_needs_neither(team):
+    await team.policy("dev", 'path "kv/data/dev/*" { capabilities = ["read"] }')
+    await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
+    await team.add_person("alice", "gated", "creator", "dev")
+    assert (await team.send("alice", "update", "auth/token/create-orphan", policies=["dev"])).auth.client_token
+
+
+async def test_request_in_a_namespace_is_unwrapped_from_anywhere(team, tenant):
+    pending = await tenant.defer()
+    assert (await team.list_pending("bob"), await tenant.list_pending("bob")) == ([], [pending.accessor])
+    await tenant.approve(pending)
+    response = await team.send("eve", "update", "sys/wrapping/unwrap", token=pending.token)
+    assert b"hunter2" in response.raw.body
+
+
+async def test_groups_are_those_of_the_namespace_of_the_policy(team, tenant):
+    await team.policy("gated", team.build_rule("a/kv/data/prod/*"))
+    await team.policy("approver", 'path "a/sys/control-group/authorize" { capabilities = ["update"] }')
+    await tenant.policy("open", READ_ALL)
+    await tenant.root("identity/group/name/guests", policies=["open"], member_entity_ids=[team.entities["alice"]])
+    await tenant.root(
+        "identity/group/name/security", member_entity_ids=[*tenant.entities.values(), team.entities["eve"]]
+    )
+    pending = await tenant.defer(team.tokens["alice"])
+    await tenant.approve(pending, "bob", "carol", team.tokens["eve"])
+    assert (await tenant.show(pending, team.tokens["alice"]))["authorizations"] == []
+    assert await tenant.approve(pending, team.tokens["bob"], team.tokens["carol"])
+    assert await tenant.unwrap(pending)
+
+
+async def test_tenants_condition_applies_to_a_guest_whose_home_policy_grants(team, tenant):
+    await team.policy("gated", 'path "a/*" { capabilities = ["read"] }')
+    await tenant.root("identity/group/name/guests", policies=["gated"], member_entity_ids=[team.entities["alice"]])
+    pending = await tenant.defer(team.tokens["alice"])
+    await tenant.approve(pending)
+    assert await tenant.unwrap(pending)
