@@ -9,7 +9,7 @@ from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.servers.softhsm import PIN, running_softhsm
 from support.suites.seal_suite import KEY, SealSuite
 
-from strongroom_node.seals.pkcs11 import keys
+from strongroom_node.seals.pkcs11 import keys, sessions
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 pytestmark = pytest.mark.interop
@@ -99,7 +99,7 @@ async def test_a_hung_library_times_out(hsm, monkeypatch):
     seal, release = hsm.create_seal(key_label=hsm.add_key()), threading.Event()
     blob = await seal.wrap(KEY)
     with monkeypatch.context() as patched:
-        patched.setattr(keys, "CALL_TIMEOUT_SECONDS", 0.05)
+        patched.setattr(sessions, "CALL_TIMEOUT_SECONDS", 0.05)
         patched.setattr(keys, "_decrypt", lambda *_: release.wait())
         errors = await asyncio.gather(seal.unwrap(blob), seal.unwrap(blob), return_exceptions=True)
     release.set()

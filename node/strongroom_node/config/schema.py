@@ -35,6 +35,13 @@ def _parse_log_format(name: str, value: Value) -> str:
     return format_name or "standard"
 
 
+def _parse_libraries(name: str, value: Value) -> Mapping[str, str]:
+    libraries = values.read_mapping(name, value)
+    if not all(isinstance(path, str) and path.startswith("/") for path in libraries.values()):
+        raise HCLError(value.position, f"{name} must map names to absolute paths")
+    return libraries
+
+
 def _parse_workers(name: str, value: Value) -> int:
     """Parse the number of workers; `auto` becomes -1."""
     if isinstance(value, Literal) and value.text.lower() == "auto":
@@ -114,6 +121,9 @@ class ServerConfig:
     plugin_auto_register: bool = setting(values.read_boolean, default=False)
     plugin_download_behavior: str = setting(values.read_string, "")
     plugin_download_max_size: int = setting(values.read_size, 0)
+
+    pkcs11_libraries: Mapping[str, str] = setting(_parse_libraries, {})
+    """The absolute paths of the PKCS#11 libraries that external keys may use, by name."""
 
     unsafe_allow_api_audit_creation: bool = setting(values.read_boolean, default=True)
     """Defaults to true, unlike in OpenBao: the API may enable audit devices, but only under `audit_file_dirs`."""

@@ -1,6 +1,7 @@
 """The providers of external keys, which are imported on first use."""
 
 from importlib import import_module
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.sdk.concurrency.loading import load
@@ -10,6 +11,10 @@ if TYPE_CHECKING:
     from strongroom_node.external_keys.provider import Provider
 
 BUILTIN: Final = {
+    "awskms": "strongroom_node.external_keys.providers.awskms",
+    "azurekeyvault": "strongroom_node.external_keys.providers.azurekeyvault",
+    "gcpckms": "strongroom_node.external_keys.providers.gcpckms",
+    "pkcs11": "strongroom_node.external_keys.providers.pkcs11",
     "transit": "strongroom_node.external_keys.providers.transit",
 }
 
@@ -18,6 +23,8 @@ async def load_provider(name: str) -> "Provider":
     """Return the declaration of a provider. Raises BadRequest."""
     if name not in BUILTIN:
         raise BadRequest(f"unknown plugin: {name[:64]}; available: {', '.join(BUILTIN)}")
+    if name == "pkcs11" and find_spec("pkcs11") is None:
+        raise BadRequest("python-pkcs11 is missing: install it with pip install 'strongroom[pkcs11]'")
     await load(BUILTIN[name])
     provider: Provider = import_module(BUILTIN[name]).PROVIDER
     return provider

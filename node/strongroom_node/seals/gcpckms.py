@@ -21,11 +21,10 @@ from strongroom_node.sdk.cloud.gcp.client import (
     convert_response,
     parse_key_file,
 )
-from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c
+from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_checked
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
-from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
 from strongroom_node.seals.stanza import SealStanza
@@ -78,7 +77,7 @@ class CloudKMSKeyService:
     async def encrypt(self, data_key: bytes) -> WrappedKey:
         """Encrypt a data key with the primary version, whose name is the result's key ID."""
         response = await self._call_kms(
-            "encrypt", _encode_checked("plaintext", data_key), ADDITIONAL_DATA, _EncryptResponse
+            "encrypt", encode_checked("plaintext", data_key), ADDITIONAL_DATA, _EncryptResponse
         )
         is_verified = response.is_plaintext_verified and response.is_additional_data_verified
         if not is_verified or response.checksum != compute_crc32c(response.ciphertext):
@@ -100,7 +99,7 @@ class CloudKMSKeyService:
         """Do nothing: access tokens are renewed on demand."""
 
     async def _decrypt(self, ciphertext: bytes, additional_data: bytes) -> bytes:
-        fields = _encode_checked("ciphertext", ciphertext)
+        fields = encode_checked("ciphertext", ciphertext)
         response = await self._call_kms("decrypt", fields, additional_data, _DecryptResponse)
         if response.checksum != compute_crc32c(response.plaintext):
             raise SealUnavailable(_CORRUPTED)
@@ -108,7 +107,7 @@ class CloudKMSKeyService:
 
     async def _call_kms(self, method: str, fields: Mapping[str, str], additional_data: bytes, kind: type[T]) -> T:
         url = f"{KMS}/{self._key_name}:{method}"
-        body = {**fields, **_encode_checked("additionalAuthenticatedData", additional_data)}
+        body = {**fields, **encode_checked("additionalAuthenticatedData", additional_data)}
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 response = await self._gcp.call(
@@ -124,10 +123,6 @@ class CloudKMSKeyService:
     def __repr__(self) -> str:
         """Show the key's resource name."""
         return self._key_name
-
-
-def _encode_checked(name: str, content: bytes) -> dict[str, str]:
-    return {name: encode_base64(content), f"{name}Crc32c": str(compute_crc32c(content))}
 
 
 def _classify_error(method: str, error: RequestError) -> SealError:

@@ -165,6 +165,7 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         undo_window=config.undo_window,
         data_directory=get_storage_directory(config),
         tracks_usage=not config.disable_usage_tracking,
+        pkcs11_libraries=dict(config.pkcs11_libraries),
         plugin_settings=HostSettings(
             directory=plugin_directory and str(Path(plugin_directory).absolute()),
             tmpdir=config.plugin_tmpdir,

@@ -82,3 +82,8 @@ async def test_limits_reject_new_records_and_allow_updates(node, monkeypatch):
 async def test_config_is_rejected_while_an_older_node_is_in_the_cluster(node, monkeypatch):
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     assert "storage format 4" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", REMOTE))
+
+
+async def test_api_cannot_name_a_pkcs11_library_by_path(node, tmp_path):
+    config = {"plugin": "pkcs11", "lib": str(tmp_path / "library.so"), "token_label": "ca", "pin": "1234"}
+    assert "unknown library alias" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", config))

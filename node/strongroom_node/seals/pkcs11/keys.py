@@ -1,46 +1,17 @@
-"""Wrap data keys in an HSM. Each call opens its own session, so the seal recovers when the HSM restarts."""
+"""Wrap data keys in an HSM."""
 
-import asyncio
-import threading
-from collections.abc import Callable
-from concurrent.futures import Future
-from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-import pkcs11
-from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, MechanismFlag, ObjectClass, PKCS11Error, Session
+from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, MechanismFlag, ObjectClass, Session
 
+from strongroom_node.seals.pkcs11.sessions import DECRYPTION_ERRORS, TokenLogin, TokenSessions, get_error_name
 from strongroom_node.seals.pkcs11.settings import AES_GCM, RSA_OAEP, KeyReference, PKCS11Settings
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable, UnwrapFailed
+from strongroom_storage.seal.errors import SealError, SealRefused, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
 
-T = TypeVar("T")
-
-CALL_TIMEOUT_SECONDS: Final = 10.0
-"""Covers a login and one operation. A smart card needs a few seconds."""
-
 KEY_ID_BYTES: Final = 8
-
-_PIN_ERRORS: Final = (pkcs11.PinExpired, pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange, pkcs11.PinLocked)
-_MECHANISM_ERRORS: Final = (
-    pkcs11.ArgumentsBad,
-    pkcs11.KeyTypeInconsistent,
-    pkcs11.MechanismInvalid,
-    pkcs11.MechanismParamInvalid,
-)
-_DECRYPTION_ERRORS: Final = (
-    pkcs11.DataInvalid,
-    pkcs11.DataLenRange,
-    pkcs11.EncryptedDataInvalid,
-    pkcs11.EncryptedDataLenRange,
-    pkcs11.FunctionFailed,
-    pkcs11.GeneralError,  # SoftHSM's result for a wrong tag or padding
-)
-
-_library_lock: Final = threading.Lock()
-"""Serializes the calls of all seals: a vendor's library need not be thread-safe, and a process has one login state."""
 
 
 class HSMKeyService:
@@ -48,86 +19,32 @@ class HSMKeyService:
 
     def __init__(self, settings: PKCS11Settings) -> None:
         self._settings = settings
-        self._pin_error = ""
+        login = TokenLogin(
+            settings.library,
+            settings.slot,
+            settings.token_label,
+            settings.pin,
+            needs_write_session=settings.needs_write_session,
+        )
+        self._sessions = TokenSessions(login, "correct it and restart the node")
 
     async def encrypt(self, data_key: bytes) -> WrappedKey:
         """Encrypt a data key with the configured key."""
-        return await self._call(lambda session: self._encrypt(session, data_key))
+        return await self._sessions.call(lambda session: self._encrypt(session, data_key))
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
         """Decrypt a data key with the key that encrypted it, which may be an earlier one."""
         reference = KeyReference.decode(wrapped.key_id)
-        return await self._call(lambda session: _decrypt(session, reference, wrapped.ciphertext))
+        return await self._sessions.call(lambda session: _decrypt(session, reference, wrapped.ciphertext))
 
     async def decrypt_foreign(self, label: str, key_id: bytes, ciphertext: bytes) -> bytes:
         """Decrypt what OpenBao has encrypted with the named key, or else the configured one. It stores no mechanism."""
         configured = self._settings.key
         reference = replace(configured, label=label, id=key_id) if label or key_id else configured
-        return await self._call(lambda session: _decrypt(session, reference, ciphertext))
+        return await self._sessions.call(lambda session: _decrypt(session, reference, ciphertext))
 
     async def run(self) -> None:
         """Do nothing: this service has no background work."""
-
-    async def _call(self, work: Callable[[Session], T]) -> T:
-        """Run `work` in a daemon thread, because a call into a hung library can be neither canceled nor joined."""
-        result: Future[T] = Future()
-
-        def run_work() -> None:
-            if result.set_running_or_notify_cancel():
-                try:
-                    result.set_result(self._run_in_session(work))
-                except Exception as error:  # noqa: BLE001 -- the caller raises it
-                    result.set_exception(error)
-
-        threading.Thread(target=run_work, name="pkcs11", daemon=True).start()
-        try:
-            return await asyncio.wait_for(asyncio.wrap_future(result), CALL_TIMEOUT_SECONDS)
-        except TimeoutError:
-            raise SealUnavailable(f"no response from the HSM within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
-
-    def _run_in_session(self, work: Callable[[Session], T]) -> T:
-        if not _library_lock.acquire(timeout=CALL_TIMEOUT_SECONDS):
-            raise SealUnavailable("an earlier call to the HSM has not returned")
-        library = None
-        try:
-            library = self._load_library()
-            with self._open_session(library) as session:
-                return work(session)
-        except _MECHANISM_ERRORS as error:
-            raise SealRefused(
-                f"the HSM rejects mechanism or rsa_oaep_hash for this key: {_get_error_name(error)}"
-            ) from None
-        except PKCS11Error as error:
-            if library is not None:
-                with suppress(PKCS11Error):
-                    library.finalize()  # many libraries reconnect and find new tokens only when they are initialized
-            raise SealUnavailable(f"the HSM is unavailable: {_get_error_name(error)}") from None
-        finally:
-            _library_lock.release()
-
-    def _load_library(self) -> Any:
-        try:
-            return pkcs11.lib(self._settings.library)
-        except PKCS11Error as error:
-            raise SealUnavailable(f"lib cannot be loaded or initialized: {_get_error_name(error)}") from None
-
-    def _open_session(self, library: Any) -> Session:
-        """Log in. A rejected PIN is never sent again, because a few more attempts would lock the token."""
-        settings = self._settings
-        if not self._pin_error:
-            slots = [slot for slot in library.get_slots(token_present=True) if settings.slot in {None, slot.slot_id}]
-            tokens = [token for slot in slots if settings.token_label in {"", (token := slot.get_token()).label}]
-            if not tokens:
-                raise pkcs11.NoSuchToken
-            if len(tokens) > 1:
-                raise SealRefused("several tokens have this token_label; set slot too")
-            try:
-                session: Session = tokens[0].open(rw=settings.needs_write_session, user_pin=settings.pin)
-            except _PIN_ERRORS as error:
-                self._pin_error = _get_error_name(error)
-            else:
-                return session
-        raise SealRefused(f"the HSM rejected pin ({self._pin_error}); correct it and restart the node")
 
     def _encrypt(self, session: Session, data_key: bytes) -> WrappedKey:
         configured = self._settings.key
@@ -156,9 +73,9 @@ def _decrypt(session: Session, reference: KeyReference, ciphertext: bytes) -> by
     nonce_size = _get_nonce_bytes(reference.mechanism)
     try:
         return bytes(key.decrypt(ciphertext[nonce_size:], **_build_parameters(reference, ciphertext[:nonce_size])))
-    except _DECRYPTION_ERRORS as error:
+    except DECRYPTION_ERRORS as error:
         raise UnwrapFailed(
-            f"the stored key was wrapped by another key, or was modified: {_get_error_name(error)}"
+            f"the stored key was wrapped by another key, or was modified: {get_error_name(error)}"
         ) from None
 
 
@@ -208,8 +125,3 @@ def _build_parameters(reference: KeyReference, nonce: bytes) -> dict[str, Any]:
         name = reference.oaep_hash.upper()
         parameter = Mechanism["SHA_1" if name == "SHA1" else name], MGF[name], None
     return {"mechanism": Mechanism(reference.mechanism), "mechanism_param": parameter}
-
-
-def _get_error_name(error: PKCS11Error) -> str:
-    """Return an error's type. Its text may contain a path, and the seal status is unauthenticated."""
-    return type(error).__name__

@@ -1,6 +1,6 @@
 """The Key Vaults of the fake Azure, with access policies.
 
-Source: the Key Vault REST API 7.4, "Get Key", "wrap Key" and "unwrap Key".
+Source: the Key Vault REST API 7.4, "Get Key", "wrap Key", "unwrap Key", "encrypt", "decrypt" and "sign".
 """
 
 import uuid
@@ -8,10 +8,11 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from dataclasses import dataclass, field
 from functools import cache
 
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.asymmetric import padding, rsa, utils
+from cryptography.hazmat.primitives.hashes import SHA256, SHA384, SHA512
 from support.fakes.azure.secrets import FakeSecrets, StoredSecret
 from support.fakes.cloud import CloudResponse
+from support.fakes.hsm import sign_digest
 
 _OAEP_256 = padding.OAEP(padding.MGF1(SHA256()), SHA256(), None)
 
@@ -52,7 +53,8 @@ class FakeKeyVaults:
         self._tenant = tenant
         self._routes = [
             ("GET", "/keys/([^/]+)/?([^/]*)", self._get_key),
-            ("POST", "/keys/([^/]+)/([^/]+)/(wrapkey|unwrapkey)", self._use_key),
+            ("POST", "/keys/([^/]+)/([^/]+)/(wrapkey|unwrapkey|encrypt|decrypt)", self._use_key),
+            ("POST", "/keys/([^/]+)/([^/]+)/sign", self._sign),
             *FakeSecrets(azure, self._authorize).routes,
         ]
 
@@ -88,9 +90,28 @@ class FakeKeyVaults:
     def _get_key(self, _request, vault, caller, name, version):
         self._authorize(vault, caller, "keys/get")
         key_id, key = self._find_key(vault, name, version)
-        modulus = _encode(key.public_key().public_numbers().n.to_bytes(256))
-        public = {"kid": key_id, "kty": "RSA", "key_ops": ["wrapKey", "unwrapKey"], "n": modulus, "e": "AQAB"}
+        numbers, size = key.public_key().public_numbers(), (key.key_size + 7) // 8
+        if isinstance(key, rsa.RSAPrivateKey):
+            public = {"kid": key_id, "kty": "RSA", "n": _encode(numbers.n.to_bytes(size)), "e": "AQAB"}
+        else:
+            point = {"x": _encode(numbers.x.to_bytes(size)), "y": _encode(numbers.y.to_bytes(size))}
+            public = {"kid": key_id, "kty": "EC-HSM", "crv": f"P-{key.key_size}", **point}
         return CloudResponse(200, {"key": public, "attributes": {"enabled": name not in vault.disabled_keys}})
+
+    def _sign(self, request, vault, caller, name, version):
+        self._authorize(vault, caller, "keys/sign")
+        key_id, key = self._find_key(vault, name, version)
+        algorithm, digest = request.json["alg"], urlsafe_b64decode(request.json["value"] + "==")
+        hash_algorithm = {"256": SHA256(), "384": SHA384(), "512": SHA512()}[algorithm[2:]]
+        is_rsa = isinstance(key, rsa.RSAPrivateKey)
+        is_supported = algorithm[:2] in {"RS", "PS"} if is_rsa else algorithm == f"ES{min(key.key_size, 512)}"
+        if not is_supported or len(digest) != hash_algorithm.digest_size:
+            raise self._azure.reject(400, "BadParameter", "Key and signing algorithm are incompatible.")
+        signature = sign_digest(key, digest, hash_algorithm, len(digest) if algorithm[:2] == "PS" else None)
+        if not is_rsa:
+            size = (key.key_size + 7) // 8
+            signature = b"".join(number.to_bytes(size) for number in utils.decode_dss_signature(signature))
+        return CloudResponse(200, {"kid": key_id, "value": _encode(signature)})
 
     def _use_key(self, request, vault, caller, name, version, operation):
         self._authorize(vault, caller, "keys/" + operation.lower().replace("key", "Key"))
@@ -99,7 +120,7 @@ class FakeKeyVaults:
             message = f"Operation {operation} is not allowed on a disabled key."
             raise self._azure.reject(403, "Forbidden", message, innererror={"code": "KeyDisabled"})
         assert request.json["alg"] == "RSA-OAEP-256"
-        use = key.decrypt if operation.lower() == "unwrapkey" else key.public_key().encrypt
+        use = key.decrypt if operation.lower() in {"unwrapkey", "decrypt"} else key.public_key().encrypt
         try:
             result = use(urlsafe_b64decode(request.json["value"] + "=="), _OAEP_256)
         except ValueError:

@@ -105,6 +105,8 @@ def _load_document(name):
 
 
 def _match_template(template, path):
+    if template.endswith("/cryptoKeys/{cryptoKeysId}:encrypt") and "/cryptoKeyVersions/" in path:
+        template = template.replace(":encrypt", "/cryptoKeyVersions/{id}:encrypt")  # `flatPath` omits this form
     if template.count("/") != path.count("/"):
         return None
     return re.fullmatch("([^/]+)".join(map(re.escape, re.split(r"\{[^}]+\}", template))), path)

@@ -128,10 +128,14 @@ class AWS:
         parameters: Mapping[str, object],
         *,
         client: web.WebClient,
+        target: str = "",
     ) -> dict[str, Any]:
-        """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable."""
+        """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable.
+
+        `target` is the API's name in `X-Amz-Target`, if that is not `service`.
+        """
         url, body = build_endpoint_url(url), msgspec.json.encode(parameters)
-        protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{service}.{action}"}
+        protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{target or service}.{action}"}
         headers = sign_request(self.keys, service, region, url, body, self._now(), protocol)
         try:
             response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)

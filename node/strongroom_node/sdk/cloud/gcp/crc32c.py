@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from strongroom_node.sdk.parsing.encoding import encode_base64
+
 _POLYNOMIAL: Final = 0x82F63B78  # Castagnoli's, reflected
 _MASK: Final = 0xFFFFFFFF
 
@@ -21,3 +23,8 @@ def compute_crc32c(content: bytes) -> int:
     for byte in content:
         value = _TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)
     return value ^ _MASK
+
+
+def encode_checked(name: str, content: bytes) -> dict[str, str]:
+    """Return a field of a Cloud KMS request together with its checksum."""
+    return {name: encode_base64(content), f"{name}Crc32c": str(compute_crc32c(content))}

@@ -1,0 +1,134 @@
+"""The `awskms` provider: keys in AWS KMS.
+
+It signs its own calls, unlike the seal: the AWS SDK would read the node's environment and files for a tenant too.
+"""
+
+import re
+from typing import Any, Final
+
+from cryptography.hazmat.primitives.asymmetric import ed25519
+
+from strongroom_client.common.aws_signature import AWSKeys
+from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
+from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
+from strongroom_node.sdk.cloud.aws.client import (
+    AWS,
+    AWSErrorResponse,
+    AWSUnavailable,
+    check_endpoint,
+    describe_aws_error,
+    load_node_credentials,
+    resolve_endpoint,
+)
+from strongroom_node.sdk.cloud.aws.partitions import REGION
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.external_keys import ExternalPublicKey
+from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
+from strongroom_node.sdk.web import WebClient
+
+_CREDENTIAL_ERRORS: Final = frozenset({
+    "AccessDeniedException", "ExpiredTokenException", "InvalidSignatureException", "UnrecognizedClientException",
+})  # fmt: skip
+_TRANSIENT_ERRORS: Final = frozenset({"DependencyTimeoutException", "KeyUnavailableException"})
+
+
+class AWSKeyClient:
+    """Signs with asymmetric keys, and encrypts with symmetric ones."""
+
+    def __init__(self, settings: Settings, context: ProviderContext) -> None:
+        if not re.fullmatch(REGION, settings["region"]):
+            raise BadRequest("region is not the name of an AWS region")
+        if bool(settings["access_key"]) != bool(settings["secret_key"]):
+            raise BadRequest("access_key and secret_key belong together")
+        if not settings["access_key"]:
+            if settings["session_token"]:
+                raise BadRequest("session_token belongs to an access_key")
+            context.system.require_host_identity("set access_key and secret_key")
+        credentials = [settings[name] for name in ("access_key", "secret_key", "session_token")]
+        if not all(text.isascii() and text.isprintable() for text in credentials):  # two are sent in HTTP headers
+            raise BadRequest("the credentials must be printable ASCII")
+        check_endpoint("endpoint", settings["endpoint"])
+        self._keys = AWSKeys(*credentials) if settings["access_key"] else None
+        self._region = settings["region"]
+        self._url = settings["endpoint"] or resolve_endpoint("kms", self._region)[0]
+        self._system = context.system
+        self._web = WebClient()
+
+    async def check_login(self) -> None:
+        """Do nothing: the credentials may be restricted to their keys."""
+
+    async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
+        """Return the public key, or None for a symmetric key."""
+        metadata = (await self._call("DescribeKey", key)).get("KeyMetadata")
+        if isinstance(metadata, dict) and metadata.get("KeySpec") == "SYMMETRIC_DEFAULT":
+            return None
+        return load_der_public_key(_decode_field(await self._call("GetPublicKey", key), "PublicKey"))
+
+    async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
+        """Sign the digest, or with Ed25519 the message."""
+        if isinstance(signing_input.public_key, ed25519.Ed25519PublicKey):
+            algorithm, message, kind = "ED25519_SHA_512", signing_input.message or b"", "RAW"
+        else:
+            padding = "RSASSA_PKCS1_V1_5" if signing_input.pss_salt_bytes is None else "RSASSA_PSS"
+            algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_cloud_hash_bits()}"
+            message, kind = signing_input.digest, "DIGEST"
+        parameters = {"Message": encode_base64(message), "MessageType": kind, "SigningAlgorithm": algorithm}
+        return _decode_field(await self._call("Sign", key, **parameters), "Signature")
+
+    async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
+        """Encrypt, with the associated data as the encryption context."""
+        parameters = {"Plaintext": encode_base64(plaintext), **_build_context(associated_data)}
+        return _decode_field(await self._call("Encrypt", key, **parameters), "CiphertextBlob")
+
+    async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
+        """Decrypt. The call names the key, or KMS would use any key that the ciphertext names, even the seal's."""
+        parameters = {"CiphertextBlob": encode_base64(ciphertext), **_build_context(associated_data)}
+        return _decode_field(await self._call("Decrypt", key, **parameters), "Plaintext")
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._web.close()
+
+    async def _call(self, action: str, key: Settings, **parameters: object) -> dict[str, Any]:
+        try:
+            aws = AWS(self._keys or await load_node_credentials(self._system), self._system.now)
+            parameters["KeyId"] = key["kms_key_id"]
+            return await aws.call_json(
+                "kms", self._url, self._region, action, parameters, client=self._web, target="TrentService"
+            )
+        except AWSUnavailable as error:
+            raise SystemUnreachable(*error.messages) from None
+        except AWSErrorResponse as error:
+            if error.code in _TRANSIENT_ERRORS:
+                raise SystemUnreachable(*error.messages) from None
+            if error.code in _CREDENTIAL_ERRORS:
+                raise SystemRejected(*error.messages) from None
+            # A validation error may quote the plaintext.
+            raise BadRequest(error.messages[0] if action == "Encrypt" else describe_aws_error(error)) from None
+        except UpstreamFailed as error:  # the node has no credentials
+            raise SystemRejected(*error.messages) from None
+
+
+def _build_context(associated_data: bytes) -> dict[str, object]:
+    return {"EncryptionContext": {"associated_data": encode_base64(associated_data)}} if associated_data else {}
+
+
+def _decode_field(response: dict[str, Any], name: str) -> bytes:
+    try:
+        return decode_base64(str(response[name]))
+    except (KeyError, ValueError):
+        raise UpstreamFailed("the response is not a valid AWS KMS response") from None
+
+
+PROVIDER: Final = Provider(
+    config_fields={
+        "region": Text("Region of the keys.", required=True),
+        "endpoint": Text("URL of KMS, such as a VPC endpoint.", default=""),
+        "access_key": Text("Access key ID. Omit it to use the node's identity.", default=""),
+        "secret_key": Text("Secret access key.", default="", secret=True),
+        "session_token": Text("Session token of temporary credentials.", default="", secret=True),
+    },
+    key_fields={"kms_key_id": Text("ID, ARN or alias of the key.", required=True)},
+    create_client=AWSKeyClient,
+)

@@ -1,0 +1,215 @@
+"""The `pkcs11` provider: keys in an HSM whose library the server's configuration names.
+
+Only the root namespace may use it. A library acts with the host's files and credentials, a few wrong PINs lock a token,
+and one hung call blocks the library for everybody, including the seal.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import pkcs11
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, ObjectClass, Session
+from pkcs11.util.ec import encode_ec_public_key
+from pkcs11.util.rsa import encode_rsa_public_key
+
+from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
+from strongroom_node.external_keys.signatures import SigningInput, encode_ecdsa_signature, load_der_public_key
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.external_keys import ExternalPublicKey
+from strongroom_node.sdk.fields import Bool, Text
+from strongroom_node.seals.pkcs11.sessions import (
+    DECRYPTION_ERRORS,
+    MECHANISM_ERRORS,
+    TokenLogin,
+    TokenSessions,
+    get_error_name,
+)
+from strongroom_node.seals.pkcs11.settings import OAEP_HASHES
+from strongroom_storage.crypto.entropy import random_bytes
+
+T = TypeVar("T")
+
+_NONCE_BYTES: Final = 12
+_TAG_BYTES: Final = 16
+_INPUT_ERRORS: Final = (*MECHANISM_ERRORS, *DECRYPTION_ERRORS, pkcs11.FunctionRejected, pkcs11.KeySizeRange)
+"""These include general errors, which a caller can cause. If the HSM has really failed, the next login shows it."""
+_INVALID_CIPHERTEXT: Final = "the ciphertext is not of this key, or was modified"
+_DIGEST_INFO_PREFIXES: Final = {
+    "sha1": "3021300906052b0e03021a05000414",
+    "sha224": "302d300d06096086480165030402040500041c",
+    "sha256": "3031300d060960864801650304020105000420",
+    "sha384": "3041300d060960864801650304020205000430",
+    "sha512": "3051300d060960864801650304020305000440",
+}
+"""RFC 8017, section 9.2. CKM_RSA_PKCS only pads its input."""
+
+
+class PKCS11KeyClient:
+    """Uses RSA, ECDSA, Ed25519 and AES keys of one token."""
+
+    def __init__(self, settings: Settings, context: ProviderContext) -> None:
+        context.system.require_host_identity("use another plugin than pkcs11")
+        if settings["lib"] not in context.pkcs11_libraries:
+            raise BadRequest("unknown library alias: lib must be a name in this server's pkcs11_libraries")
+        if not (settings["slot"] or settings["serial"] or settings["token_label"]):
+            raise BadRequest("at least one of 'slot', 'serial', 'token_label' is required")
+        try:
+            slot = int(settings["slot"], 0) if settings["slot"] else None
+        except ValueError:
+            raise BadRequest("slot must be a decimal number, or a hexadecimal one with 0x") from None
+        library = context.pkcs11_libraries[settings["lib"]]
+        login = TokenLogin(library, slot, settings["token_label"], settings["pin"], settings["serial"])
+        self._sessions = TokenSessions(login, "write the config again with the correct one")
+
+    async def check_login(self) -> None:
+        """Open a session."""
+        await self._sessions.call(lambda _session: None)
+
+    async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
+        """Return the public key that belongs to the private key, or None for an AES key."""
+        return await self._call(_read_public_key, key)
+
+    async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
+        """Sign the digest, or with Ed25519 the message."""
+        return await self._call(partial(_sign, signing_input), key)
+
+    async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
+        """Encrypt with AES-GCM or RSA-OAEP."""
+        return await self._call(partial(_encrypt, plaintext, associated_data), key)
+
+    async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
+        """Decrypt with AES-GCM or RSA-OAEP."""
+        return await self._call(partial(_decrypt, ciphertext, associated_data), key)
+
+    async def close(self) -> None:
+        """Do nothing: no session stays open."""
+
+    async def _call(self, work: Callable[[Session, Settings], T], key: Settings) -> T:
+        return await self._sessions.call(lambda session: work(session, key))
+
+
+def _find_key(session: Session, key: Settings) -> Any:
+    """Return the private or secret key that the settings select."""
+    try:
+        names = {Attribute.LABEL: key["label"], Attribute.ID: bytes.fromhex(key["id"].removeprefix("0x"))}
+    except ValueError:
+        raise BadRequest("id must be hexadecimal") from None
+    query: dict[Attribute, Any] = {attribute: value for attribute, value in names.items() if value}
+    if not query:
+        raise BadRequest("must set one of 'id', 'label'")
+    classes = ObjectClass.PRIVATE_KEY, ObjectClass.SECRET_KEY
+    matches = [match for kind in classes for match in list(session.get_objects(query | {Attribute.CLASS: kind}))]
+    return _require_one(matches, "key with this label and id")
+
+
+def _find_public_half(session: Session, private_key: Any) -> Any:
+    """Return the public key with the private key's ID, or else its label. The labels of a pair may differ."""
+    name = {Attribute.ID: private_key.id} if private_key.id else {Attribute.LABEL: private_key.label}
+    query: dict[Attribute, Any] = {Attribute.CLASS: ObjectClass.PUBLIC_KEY, Attribute.KEY_TYPE: private_key.key_type}
+    return _require_one(list(session.get_objects(query | name)), "public key for the private key")
+
+
+def _require_one(matches: list[Any], description: str) -> Any:
+    if len(matches) != 1:
+        raise BadRequest(f"the token has {'more than one' if matches else 'no'} {description}")
+    return matches[0]
+
+
+def _read_public_key(session: Session, key: Settings) -> ExternalPublicKey | None:
+    private_key = _find_key(session, key)
+    match private_key.key_type:
+        case KeyType.AES:
+            return None
+        case KeyType.RSA:
+            return load_der_public_key(encode_rsa_public_key(_find_public_half(session, private_key)))
+        case KeyType.EC:
+            return load_der_public_key(encode_ec_public_key(_find_public_half(session, private_key)))
+        case KeyType.EC_EDWARDS:
+            point = _find_public_half(session, private_key)[Attribute.EC_POINT]
+            if len(point) in {32, 34}:  # raw, or in an OCTET STRING
+                return ed25519.Ed25519PublicKey.from_public_bytes(point[-32:])
+    raise BadRequest("the key is not an RSA, ECDSA, Ed25519 or AES key")
+
+
+def _run(target: Any, operation: str, key: Settings, data: bytes, mechanism: Mechanism, parameter: object) -> bytes:
+    """Run an operation that both the key's attributes and the `mechanism` setting allow."""
+    allowed = key["mechanism"].upper().replace("-", "_").removeprefix("CKM_")
+    if allowed not in {"", mechanism.name, str(mechanism.value), f"0X{mechanism.value:X}", f"0X{mechanism.value:04X}"}:
+        raise BadRequest(f"the operation needs CKM_{mechanism.name}, and the key is restricted to another mechanism")
+    if not hasattr(target, operation):
+        raise BadRequest(f"the key's attributes do not allow it to {operation}")
+    try:
+        return bytes(getattr(target, operation)(data, mechanism=mechanism, mechanism_param=parameter))
+    except _INPUT_ERRORS as error:
+        if operation == "decrypt" and not isinstance(error, MECHANISM_ERRORS):
+            raise BadRequest(_INVALID_CIPHERTEXT) from None  # distinct causes would be a padding oracle
+        raise BadRequest(f"the key does not support this input or mechanism: {get_error_name(error)}") from None
+
+
+def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes:
+    sign = partial(_run, _find_key(session, key), "sign", key)
+    if signing_input.hash is None:
+        return sign(signing_input.message or b"", Mechanism.EDDSA, None)
+    if not signing_input.is_rsa:
+        return encode_ecdsa_signature(sign(signing_input.digest, Mechanism.ECDSA, None))
+    name = signing_input.hash.name
+    if name not in _DIGEST_INFO_PREFIXES:
+        raise BadRequest("RSA keys sign only with SHA-1 and SHA-2")
+    if signing_input.pss_salt_bytes is None:
+        return sign(bytes.fromhex(_DIGEST_INFO_PREFIXES[name]) + signing_input.digest, Mechanism.RSA_PKCS, None)
+    return sign(signing_input.digest, Mechanism.RSA_PKCS_PSS, (*_select_hash(name), signing_input.pss_salt_bytes))
+
+
+def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
+    target = _find_key(session, key)
+    if target.key_type == KeyType.RSA:
+        public_key, parameter = _find_public_half(session, target), _build_oaep_parameter(key, associated_data)
+        return _run(public_key, "encrypt", key, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
+    nonce = random_bytes(_NONCE_BYTES)
+    return nonce + _run(target, "encrypt", key, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None))
+
+
+def _decrypt(ciphertext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
+    target = _find_key(session, key)
+    decrypt = partial(_run, target, "decrypt", key)
+    if target.key_type == KeyType.RSA:
+        return decrypt(ciphertext, Mechanism.RSA_PKCS_OAEP, _build_oaep_parameter(key, associated_data))
+    if len(ciphertext) < _NONCE_BYTES + _TAG_BYTES:
+        raise BadRequest(_INVALID_CIPHERTEXT)
+    parameter = GCMParams(ciphertext[:_NONCE_BYTES], associated_data or None)
+    return decrypt(ciphertext[_NONCE_BYTES:], Mechanism.AES_GCM, parameter)
+
+
+def _build_oaep_parameter(key: Settings, associated_data: bytes) -> tuple[Mechanism, MGF, None]:
+    if associated_data:
+        raise BadRequest("an RSA key does not support associated_data")
+    if key["rsa_oaep_hash"].lower() not in OAEP_HASHES:
+        raise BadRequest(f"rsa_oaep_hash must be one of {', '.join(OAEP_HASHES)}")
+    return *_select_hash(key["rsa_oaep_hash"]), None
+
+
+def _select_hash(name: str) -> tuple[Mechanism, MGF]:
+    name = name.upper()
+    return Mechanism["SHA_1" if name == "SHA1" else name], MGF[name]
+
+
+PROVIDER: Final = Provider(
+    config_fields={
+        "lib": Text("A name in the server's pkcs11_libraries.", required=True),
+        "slot": Text("Slot of the token.", default=""),
+        "serial": Text("Serial number of the token.", default=""),
+        "token_label": Text("Label of the token.", default=""),
+        "pin": Text("User PIN.", required=True, secret=True),
+        "disable_software_encryption": Bool("The HSM always encrypts, which satisfies both values.", default=False),
+    },
+    key_fields={
+        "label": Text("Label of the private or secret key.", default=""),
+        "id": Text("ID of the key, in hexadecimal.", default=""),
+        "mechanism": Text("The only mechanism to use with the key, such as CKM_RSA_PKCS_PSS.", default=""),
+        "rsa_oaep_hash": Text("Hash for RSA-OAEP.", default="sha256"),
+    },
+    create_client=PKCS11KeyClient,
+    concurrent_calls_max=1,  # `TokenSessions` serializes the calls anyway, and each would occupy a thread
+)

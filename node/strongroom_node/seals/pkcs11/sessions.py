@@ -1,0 +1,137 @@
+"""Sessions with a PKCS#11 token, for the seal and external keys. Each call opens its own, so it survives a restart."""
+
+import asyncio
+import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeVar
+
+import pkcs11
+from pkcs11 import PKCS11Error, Session
+
+from strongroom_storage.seal.errors import SealRefused, SealUnavailable
+
+T = TypeVar("T")
+
+CALL_TIMEOUT_SECONDS: Final = 10.0
+"""Covers a login and one operation. A smart card needs a few seconds."""
+
+MECHANISM_ERRORS: Final = (
+    pkcs11.ArgumentsBad,
+    pkcs11.KeyTypeInconsistent,
+    pkcs11.MechanismInvalid,
+    pkcs11.MechanismParamInvalid,
+)
+DECRYPTION_ERRORS: Final = (
+    pkcs11.DataInvalid,
+    pkcs11.DataLenRange,
+    pkcs11.EncryptedDataInvalid,
+    pkcs11.EncryptedDataLenRange,
+    pkcs11.FunctionFailed,
+    pkcs11.GeneralError,  # SoftHSM's result for a wrong tag or padding
+)
+_PIN_ERRORS: Final = (pkcs11.PinExpired, pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange, pkcs11.PinLocked)
+
+_libraries: Final[dict[str, tuple[str, threading.Lock]]] = {}
+"""The first spelling of each library's path, and the lock that serializes its calls, by real path.
+
+A vendor's library need not be thread-safe, can be initialized only once, and has one login state for the process.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class TokenLogin:
+    """A token and its PIN. The token must match all of `slot`, `label` and `serial` that are set."""
+
+    library: str
+    slot: int | None
+    label: str
+    pin: str = field(repr=False)
+    serial: str = ""
+    needs_write_session: bool = False
+
+
+class TokenSessions:
+    """Runs work in sessions with one token. `pin_advice` says what to do about a rejected PIN."""
+
+    def __init__(self, login: TokenLogin, pin_advice: str) -> None:
+        self._login = login
+        self._pin_advice = pin_advice
+        self._pin_error = ""
+
+    async def call(self, work: Callable[[Session], T]) -> T:
+        """Run `work` in a daemon thread, because a call into a hung library can be neither canceled nor joined."""
+        result: Future[T] = Future()
+
+        def run_work() -> None:
+            if result.set_running_or_notify_cancel():
+                try:
+                    result.set_result(self._run_in_session(work))
+                except Exception as error:  # noqa: BLE001 -- the caller raises it
+                    result.set_exception(error)
+
+        threading.Thread(target=run_work, name="pkcs11", daemon=True).start()
+        try:
+            return await asyncio.wait_for(asyncio.wrap_future(result), CALL_TIMEOUT_SECONDS)
+        except TimeoutError:
+            raise SealUnavailable(f"no response from the HSM within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
+
+    def _run_in_session(self, work: Callable[[Session], T]) -> T:
+        path, lock = _libraries.setdefault(
+            os.path.realpath(self._login.library), (self._login.library, threading.Lock())
+        )
+        if not lock.acquire(timeout=CALL_TIMEOUT_SECONDS):
+            raise SealUnavailable("an earlier call to the HSM has not returned")
+        library = None
+        try:
+            library = _load_library(path)
+            with self._open_session(library) as session:
+                return work(session)
+        except MECHANISM_ERRORS as error:
+            raise SealRefused(
+                f"the HSM rejects mechanism or rsa_oaep_hash for this key: {get_error_name(error)}"
+            ) from None
+        except PKCS11Error as error:
+            if library is not None:
+                with suppress(PKCS11Error):
+                    library.finalize()  # many libraries reconnect and find new tokens only when they are initialized
+            raise SealUnavailable(f"the HSM is unavailable: {get_error_name(error)}") from None
+        finally:
+            lock.release()
+
+    def _open_session(self, library: Any) -> Session:
+        """Log in. A rejected PIN is never sent again, because a few more attempts would lock the token."""
+        login = self._login
+        if not self._pin_error:
+            slots = [slot for slot in library.get_slots(token_present=True) if login.slot in {None, slot.slot_id}]
+            tokens = [
+                token
+                for token in (slot.get_token() for slot in slots)
+                if login.label in {"", token.label} and login.serial.encode() in {b"", token.serial}
+            ]
+            if not tokens:
+                raise pkcs11.NoSuchToken
+            if len(tokens) > 1:
+                raise SealRefused("several tokens have this token_label; set slot too")
+            try:
+                session: Session = tokens[0].open(rw=login.needs_write_session, user_pin=login.pin)
+            except _PIN_ERRORS as error:
+                self._pin_error = get_error_name(error)
+            else:
+                return session
+        raise SealRefused(f"the HSM rejected pin ({self._pin_error}); {self._pin_advice}")
+
+
+def _load_library(path: str) -> Any:
+    try:
+        return pkcs11.lib(path)
+    except PKCS11Error as error:
+        raise SealUnavailable(f"lib cannot be loaded or initialized: {get_error_name(error)}") from None
+
+
+def get_error_name(error: PKCS11Error) -> str:
+    """Return an error's type. Its text may contain a path, and the seal status is unauthenticated."""
+    return type(error).__name__

@@ -1,0 +1,94 @@
+"""External keys in SoftHSM."""
+
+from dataclasses import replace
+
+import pkcs11
+import pytest
+from pkcs11 import Attribute, KeyType
+from pkcs11.util.ec import encode_named_curve_parameters
+from support.harness.node import running_node
+from support.servers.softhsm import PIN, running_softhsm
+from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, register
+
+from strongroom_node.sdk.errors import BadRequest
+
+CURVES = {"p256": "secp256r1", "p384": "secp384r1", "p521": "secp521r1", "ed25519": "1.3.101.112"}
+
+
+class SoftHSMDriver(Driver):
+    def __init__(self, softhsm):
+        self.softhsm = softhsm
+        self.config = {"plugin": "pkcs11", "lib": "softhsm", "token_label": "seal", "pin": PIN}
+        self.wrong_credentials = {"pin": "wrong-pin"}
+
+    def create_key(self, name, kind):
+        self.delete_key(name)
+        names = {"label": name, "id": name.encode(), "store": True}
+        with self.softhsm.open() as session:
+            if kind in CURVES:
+                key_type = KeyType.EC_EDWARDS if kind == "ed25519" else KeyType.EC
+                curve = {Attribute.EC_PARAMS: encode_named_curve_parameters(CURVES[kind])}
+                session.create_domain_parameters(key_type, curve, local=True).generate_keypair(**names)
+            elif kind == "cipher":
+                session.generate_key(KeyType.AES, 256, **names)
+            else:
+                session.generate_keypair(KeyType.RSA, 2048, **names)
+        return {"label": name}
+
+    def delete_key(self, name):
+        with self.softhsm.open() as session:
+            for entry in list(session.get_objects({Attribute.LABEL: name})):
+                entry.destroy()
+
+    def set_down(self, is_down):
+        tokens, removed = self.softhsm.home / "tokens", self.softhsm.home / "removed"
+        if is_down:
+            pkcs11.lib(self.softhsm.library).finalize()
+            next(tokens.iterdir()).rename(removed)
+        else:
+            removed.rename(tokens / "restored")
+
+
+@pytest.fixture
+def hsm(tmp_path, monkeypatch):
+    with running_softhsm(tmp_path, monkeypatch) as softhsm:
+        yield SoftHSMDriver(softhsm)
+
+
+@pytest.fixture
+async def node(hsm):
+    async with running_node(pkcs11_libraries={"softhsm": hsm.softhsm.library}) as node:
+        await node.request("update", "sys/mounts/app", type="transit")
+        yield node
+
+
+class TestSoftHSM(ExternalKeySuite):
+    async def test_wrong_pin_is_not_stored(self, node, hsm):
+        error = await node.expect_error("update", CONFIG, "root", hsm.config | hsm.wrong_credentials)
+        assert "PinIncorrect" in str(error)
+        assert "not found" in str(await node.expect_error("read", CONFIG))
+
+    async def test_token_is_selected_by_slot_and_serial_and_key_by_id(self, node, hsm):
+        token = pkcs11.lib(hsm.softhsm.library).get_token(token_label="seal")
+        hsm.config |= {"token_label": "", "slot": token.slot.slot_id, "serial": token.serial.decode()}
+        await register(node, hsm, "p256")
+        await node.request("update", f"{CONFIG}/keys/k", id="0x6b")
+        assert "NoSuchToken" in str(await node.expect_error("patch", CONFIG, serial="other"))
+
+    async def test_rsa_key_encrypts_and_keeps_to_its_mechanism(self, node, hsm):
+        keys = await register(node, hsm, "rsa")
+        await node.request("patch", f"{CONFIG}/keys/k", rsa_oaep_hash="sha1", mechanism="rsa-pkcs-oaep")
+        with pytest.raises(BadRequest, match="does not support this input"):
+            await keys.encrypt("hsm:k", bytes(215))
+        assert await keys.decrypt("hsm:k", await keys.encrypt("hsm:k", bytes(214))) == bytes(214)
+        with pytest.raises(BadRequest, match="restricted to another mechanism"):
+            await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])
+
+    async def test_input_that_the_hsm_rejects_interrupts_nobody(self, node, hsm):
+        keys = await register(node, hsm, "rsa")
+        public_key = await keys.fetch_public_key("hsm:k")
+        with pytest.raises(BadRequest):
+            await keys.sign("hsm:k", public_key, b"data", replace(SCHEMES["rsa"], pss_salt_bytes=500))
+        await register(node, hsm, "cipher", name="aes")
+        for plaintext in (b"", bytes(100_000)):
+            assert await keys.decrypt("hsm:aes", await keys.encrypt("hsm:aes", plaintext)) == plaintext

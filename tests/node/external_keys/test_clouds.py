@@ -1,0 +1,146 @@
+"""The cloud providers against the fake clouds, with only the permissions that the manual lists."""
+
+import json
+
+import pytest
+from support.fakes import aws_kms
+from support.fakes.azure.tenant import TENANT
+from support.fakes.gcp import PROJECT
+from support.fakes.vault import running_fake
+from support.harness.namespaces import create_namespaces
+from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, generate_key, register
+
+from strongroom_node.sdk.errors import UpstreamFailed
+
+pytestmark = pytest.mark.integration
+
+GCP_ALGORITHMS = {
+    "rsa": "RSA_SIGN_PKCS1_2048_SHA256",
+    "rsa-pss": "RSA_SIGN_PSS_2048_SHA256",
+    "p256": "EC_SIGN_P256_SHA256",
+    "p384": "EC_SIGN_P384_SHA384",
+    "ed25519": "EC_SIGN_ED25519",
+    "cipher": "GOOGLE_SYMMETRIC_ENCRYPTION",
+}
+
+
+class AWSDriver(Driver):
+    def __init__(self, kms):
+        self.kms = kms
+        keys = {"access_key": aws_kms.CREDENTIALS.access_key, "secret_key": aws_kms.CREDENTIALS.secret_key}
+        self.config = {"plugin": "awskms", "region": aws_kms.REGION, "endpoint": kms.address, **keys}
+        self.wrong_credentials = {"secret_key": "wrong-secret"}
+
+    def create_key(self, name, kind):
+        self.kms.keys[f"alias/{name}"] = generate_key(kind)
+        return {"kms_key_id": f"alias/{name}"}
+
+    def delete_key(self, name):
+        del self.kms.keys[f"alias/{name}"]
+
+    def set_down(self, is_down):
+        self.kms.is_down = is_down
+
+
+class AzureDriver(Driver):
+    has_associated_data = False
+
+    def __init__(self, azure):
+        self.azure, application = azure, azure.add_application()
+        self.vault = azure.key_vaults.add_vault("hsm", "managedhsm.azure.net")
+        self.vault.allow(application, "keys/get", "keys/sign", "keys/encrypt", "keys/decrypt")
+        login = {"tenant_id": TENANT, "client_id": application.client_id, "client_secret": application.client_secret}
+        self.config = {"plugin": "azurekeyvault", "vault_name": "hsm", "resource": "managedhsm.azure.net", **login}
+        self.wrong_credentials = {"client_secret": "wrong-secret"}
+
+    def create_key(self, name, kind):
+        self.vault.keys[name] = {"a1": generate_key("rsa" if kind == "cipher" else kind), "b2": generate_key("p256")}
+        return {"key_name": name, "version": "a1"}
+
+    def delete_key(self, name):
+        del self.vault.keys[name]
+
+    def set_down(self, is_down):
+        if is_down:
+            self.azure.inject("/keys/", times=2)  # a lost connection is retried once
+
+
+class GCPDriver(Driver):
+    def __init__(self, gcp):
+        self.gcp = gcp
+        verbs = ("get", "viewPublicKey", "useToSign", "useToEncrypt", "useToDecrypt")
+        account = gcp.iam.add_account("signer", [f"cloudkms.cryptoKeyVersions.{verb}" for verb in verbs])
+        key_file = gcp.iam.add_key(account).file
+        self.config = {"plugin": "gcpckms", "project": PROJECT, "key_ring": "ring", "credentials": key_file}
+        unknown = {"client_email": f"unknown@{PROJECT}.iam.gserviceaccount.com"}
+        self.wrong_credentials = {"credentials": json.dumps(json.loads(key_file) | unknown)}
+
+    def create_key(self, name, kind):
+        key = self.gcp.kms.add_key(name)
+        key.algorithm, key.versions = GCP_ALGORITHMS[kind], [generate_key(kind), generate_key(kind)]
+        return {"crypto_key": name, "version": 1}
+
+    def delete_key(self, name):
+        del self.gcp.kms.keys[self.gcp.kms.add_key(name).name]
+
+    def set_down(self, is_down):
+        if is_down:
+            self.gcp.inject("cryptoKeys/", times=2)
+
+
+class TestAWS(ExternalKeySuite):
+    @pytest.fixture
+    def hsm(self):
+        with running_fake(vault=aws_kms.FakeAWSKMS()) as kms:
+            yield AWSDriver(kms)
+
+
+class TestAzure(ExternalKeySuite):
+    kinds = ("rsa", "rsa-pss", "p256", "p384", "p521")
+
+    @pytest.fixture
+    def hsm(self, azure):
+        return AzureDriver(azure)
+
+    @pytest.mark.parametrize("fields", [{"resource": "example.com"}, {"vault_name": "example.com/"}])
+    async def test_access_token_goes_only_to_azure(self, node, hsm, fields):
+        assert f"{next(iter(fields))} must be" in str(
+            await node.expect_error("update", CONFIG, "root", hsm.config | fields)
+        )
+
+
+class TestGCP(ExternalKeySuite):
+    kinds = ("rsa", "rsa-pss", "p256", "p384", "ed25519")
+
+    @pytest.fixture
+    def hsm(self, gcp):
+        return GCPDriver(gcp)
+
+    async def test_signature_with_the_keys_other_padding_is_not_returned(self, node, hsm):
+        keys = await register(node, hsm, "rsa-pss")
+        with pytest.raises(UpstreamFailed, match="another hash or padding"):
+            await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])
+
+    async def test_corrupted_ciphertext_is_not_returned(self, node, hsm, gcp):
+        keys = await register(node, hsm, "cipher")
+        gcp.kms.corrupts_responses = True
+        with pytest.raises(UpstreamFailed, match="corrupted in transit"):
+            await keys.encrypt("hsm:k", b"plaintext")
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"plugin": "awskms", "region": "eu-west-1"},
+        {"plugin": "azurekeyvault", "vault_name": "hsm"},
+        {"plugin": "gcpckms", "project": PROJECT, "key_ring": "ring"},
+        {"plugin": "pkcs11", "lib": "softhsm", "token_label": "ca", "pin": "1234"},
+    ],
+    ids=lambda config: config["plugin"],
+)
+async def test_only_the_root_namespace_may_use_the_nodes_identity(node, config):
+    node.core.config.pkcs11_libraries["softhsm"] = "/nonexistent/libsofthsm2.so"
+    await create_namespaces(node, "team")
+    error = await node.expect_error("update", f"team/{CONFIG}", "root", config, verify=False)
+    assert "only the root namespace may use the node's own" in str(error)
+    await node.request("update", CONFIG, "root", config, verify=False)
