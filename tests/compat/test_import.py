@@ -78,9 +78,11 @@ class TestOpenBao(ImportSuite):
             source.post(f"sys/mounts/{engine}", type=engine)
         source.post("transit/keys/signer", type="mldsa-65", exportable=True)
         source.post("transit/keys/signer/rotate")
+        source.post("pki/roles/quantum", key_type="mldsa", key_bits=65)
 
         Importer(source, target, tmp_path).run("-yes")
 
+        assert {"key_type": "mldsa", "key_bits": 65}.items() <= target.get("pki/roles/quantum").items()
         for signer, verifier in ((source, target), (target, source)):
             signature = signer.post("transit/sign/signer", input="YQ==")["data"]["signature"]
             assert verifier.post("transit/verify/signer", input="YQ==", signature=signature)["data"]["valid"]

@@ -20,6 +20,7 @@ ENVIRONMENTS = {
     "mysql-8": ("mysql-server=8.0",),
     "mongodb": ("mongodb=8",),
     "nomad": ("nomad=1.11",),
+    "openssl": ("openssl=3.5",),
     "redis": ("redis-server=8",),
     "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),

@@ -10,7 +10,7 @@ from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value
 
-_CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "add_basic_constraints")
+_CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "external_key_ref", "add_basic_constraints")
 _SIGNED_ONLY: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")
 _SUBJECT_FIELDS: Final = ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
 _KEY_SOURCES: Final = ("internal", "existing", "kms")
@@ -154,7 +154,6 @@ def _read_constraints(certificate: Any) -> dict[str, Any]:
 def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
     """Derive request fields from a template issuer: subject, constraints, key type and size, and TTL."""
     from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric import ec, rsa
     from cryptography.x509.oid import NameOID
 
     certificate = x509.load_pem_x509_certificate(str(template["certificate"]).encode())
@@ -172,25 +171,27 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
         for field, kind in zip(_SUBJECT_FIELDS, oids, strict=True)
     }
     common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    key = certificate.public_key()
-    kind = (
-        "rsa"
-        if isinstance(key, rsa.RSAPublicKey)
-        else "ec"
-        if isinstance(key, ec.EllipticCurvePublicKey)
-        else "ed25519"
-    )
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     derived_settings: dict[str, Any] = {name: value for name, value in values.items() if value}
     derived_settings |= {
         **_read_constraints(certificate),
-        "key_type": kind,
+        **_describe_key(certificate.public_key()),
         "ttl": f"{int(lifetime.total_seconds())}s",
         "common_name": str(common_names[-1].value) if common_names else "",
     }
-    return derived_settings | (
-        {"key_bits": key.key_size} if isinstance(key, (rsa.RSAPublicKey, ec.EllipticCurvePublicKey)) else {}
-    )
+    return derived_settings
+
+
+def _describe_key(key: object) -> dict[str, Any]:
+    """Return the request fields for a new key of the same type and size."""
+    from cryptography.hazmat.primitives.asymmetric import ec, mldsa, rsa
+
+    if isinstance(key, (rsa.RSAPublicKey, ec.EllipticCurvePublicKey)):
+        return {"key_type": "rsa" if isinstance(key, rsa.RSAPublicKey) else "ec", "key_bits": key.key_size}
+    for bits, key_class in ((44, mldsa.MLDSA44PublicKey), (65, mldsa.MLDSA65PublicKey), (87, mldsa.MLDSA87PublicKey)):
+        if isinstance(key, key_class):
+            return {"key_type": "mldsa", "key_bits": bits}
+    return {"key_type": "ed25519"}
 
 
 def _create_intermediate(context: Context, parent: str, mount: str, data: dict[str, Any]) -> int:
@@ -259,7 +260,7 @@ ISSUE: Final = Command(
         _NAME,
         Flag(
             "type",
-            'The source of the key: "internal" generates one, and "existing" uses the one that key_ref names.',
+            'The source of the key: "internal" generates one, "existing" uses key_ref, and "kms" external_key_ref.',
             default="internal",
             choices=_KEY_SOURCES,
         ),

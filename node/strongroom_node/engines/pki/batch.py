@@ -2,12 +2,25 @@
 
 import asyncio
 from collections.abc import Callable, Generator
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
+
+from strongroom_node.sdk.external_keys import SignatureScheme
 
 T = TypeVar("T")
 
-Steps = Generator[None, None, T]
-"""A job that yields between steps. It runs outside the request's task, possibly in a thread, so it uses no store."""
+
+class SignatureRequest(NamedTuple):
+    """Data that a job needs an external key to sign."""
+
+    data: bytes
+    scheme: SignatureScheme
+
+
+Steps = Generator[SignatureRequest | None, Any, T]
+"""A job that yields between steps. It runs outside the request's task, possibly in a thread, so it uses no store.
+
+Only a job with an external key yields a `SignatureRequest`. `PKIEngine.run_steps` resumes it with the signature.
+"""
 
 BATCH_JOBS_MAX: Final = 32
 """Requests per batch before the event loop runs other work: 7 ms with P-256."""

@@ -8,25 +8,34 @@ records.
 
 import asyncio
 import math
-from collections.abc import Iterable
+from collections.abc import Awaitable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple
 
 import msgspec
+import structlog
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import CRL_SIGNING, LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.batch import Steps
+from strongroom_node.engines.pki.engine import (
+    CRL_SIGNING,
+    ISSUER_DIRECTORY,
+    LoadedIssuer,
+    PKIEngine,
+    load_directory,
+    load_issuer,
+)
 from strongroom_node.engines.pki.records import CRLHead, DeltaCRL
+from strongroom_node.engines.pki.x509.algorithms import ALGORITHMS, RSASignatureOptions
 from strongroom_node.engines.pki.x509.crl_builder import (
-    ALGORITHMS,
     IncrementalSigner,
     build_crl,
     build_frame,
     encode_crl_envelope,
     encode_tbs_prefix,
 )
-from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
-from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.engines.pki.x509.signer import CASigner
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_storage.transaction import Transaction
 
@@ -51,6 +60,8 @@ NO_SIGNER: Final = (
     "for this group of issuers"
 )
 
+_log = structlog.get_logger("pki")
+
 
 class RevocationSigner(NamedTuple):
     """The signer of a CA's CRLs or OCSP responses, and its signature options."""
@@ -73,7 +84,8 @@ async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's delta CRL, or None if the CA has no CRL.
 
     Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
-    It is signed on first use and cached, so that revocations do not pay for it.
+    It is signed on first use and cached, so that revocations do not pay for it. That of an external key is stored with
+    the complete CRL instead, so that it is served while the HSM is unreachable.
     """
     if not ca_id:
         return None
@@ -116,9 +128,7 @@ def get_revocation_signer(engine: PKIEngine, name: str, usage: str) -> Revocatio
     """Return an issuer's signer for CRLs or OCSP responses. Raise BadRequest if it lacks the usage or its key."""
     issuer = engine.get_issuer(name)
     algorithm = issuer.stored.revocation_signature_algorithm
-    return RevocationSigner(
-        engine.get_signer(name, issuer, usage), RSASignatureOptions(*ALGORITHMS.get(algorithm, (256, False)))
-    )
+    return RevocationSigner(engine.get_signer(name, issuer, usage), ALGORITHMS.get(algorithm, RSASignatureOptions()))
 
 
 def find_revocation_signer(engine: PKIEngine, ca_id: str, usage: str = CRL_SIGNING) -> RevocationSigner | None:
@@ -140,16 +150,35 @@ def map_cas_to_issuers(engine: PKIEngine) -> dict[str, LoadedIssuer]:
 # --- building CRLs
 
 
-async def publish_missing_crls(engine: PKIEngine) -> None:
-    """Build the first CRL of each CA that has none. Call this after adding an issuer or a key."""
-    for ca_id in map_cas_to_issuers(engine):
-        if load_crl_head(engine, ca_id) is None and find_revocation_signer(engine, ca_id) is not None:
-            await publish_crl(engine, ca_id)
+async def publish_missing_crls(engine: PKIEngine, *key_ids: str) -> list[str]:
+    """Build the first CRL of each CA that has one of these keys and no CRL yet. Return warnings."""
+    warnings: list[str] = []
+    for ca_id, issuer in map_cas_to_issuers(engine).items():
+        is_missing = issuer.stored.key in key_ids and load_crl_head(engine, ca_id) is None
+        if is_missing and find_revocation_signer(engine, ca_id) is not None:
+            error = await catch_external_failure(engine, ca_id, publish_crl(engine, ca_id))
+            warnings += [f"The CA's first CRL follows as soon as its key can sign: {error}"] if error else []
+    return warnings
+
+
+async def catch_external_failure(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> RequestError | None:
+    """Await a rebuild of a CA's CRL. If the CA's key is external, return an error instead of raising it.
+
+    The change that needed the CRL is already stored, and `refresh_crls` retries every minute.
+    """
+    try:
+        await rebuild
+    except RequestError as error:
+        revocation_signer = find_revocation_signer(engine, ca_id)
+        if revocation_signer is None or not revocation_signer.signer.is_external:
+            raise
+        return error
+    return None
 
 
 async def publish_if_pending(engine: PKIEngine, ca_id: str, key: str) -> None:
     """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
-    async with engine.publish_lock:
+    async with engine.publish_locks[ca_id]:
         if engine.view.index_of(key):
             await publish_crl(engine, ca_id)
 
@@ -177,23 +206,16 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
     number = _compute_next_crl_number(engine, ca_id, before)
     next_update = now + int(parse_duration(config.expiry))
-    frame = await engine.run(
-        revocation_signer.signer.private,
-        build_frame,
-        revocation_signer.signer,
-        revocation_signer.signature_options,
-        number,
-        (now, next_update),
-    )
+    frame = build_frame(*revocation_signer, number, (now, next_update))
     length = 0 if config.disable else sum(size for _, size in parts)
-    incremental_signer = IncrementalSigner(revocation_signer.signer, revocation_signer.signature_options)
+    incremental_signer = IncrementalSigner(*revocation_signer)
     incremental_signer.update(encode_tbs_prefix(frame, length))
     for index, (key, size) in enumerate(() if config.disable else parts):
         incremental_signer.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
         if index % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
     incremental_signer.update(frame.after)
-    signature = await engine.run(revocation_signer.signer.private, incremental_signer.sign)
+    signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
     header, trailer = encode_crl_envelope(frame, length, signature)
     head = CRLHead(
         number=number,
@@ -204,10 +226,12 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
         parts=parts,
         is_disabled=config.disable,
     )
-    delta = await _sign_empty_delta(engine, revocation_signer, head) if config.enable_delta else None
+    needs_delta = config.enable_delta or revocation_signer.signer.is_external
+    delta = await _sign_empty_delta(engine, revocation_signer, head) if needs_delta else None
     with engine.view.transaction() as tx:
-        if tx.get_checked(prefix + "head", records.decode_head) != before:
+        if _is_superseded(tx, ca_id, before, number):
             return None
+        _require_crl_issuer(tx, revocation_signer, ca_id)
         for key, content in changed.items():
             tx.put(f"{prefix}part/{key}", content)
         for key in selected:
@@ -221,6 +245,22 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
             tx.delete(prefix + "delta")
     await tx.commit()
     return len(selected) == len(pending_names) < PENDING_ENTRIES_MAX
+
+
+def _is_superseded(tx: Transaction, ca_id: str, head: CRLHead | None, number: int) -> bool:
+    """Return whether a concurrent rebuild has replaced `head`, or has used `number` for a delta CRL."""
+    delta = tx.get_checked(f"{CRLS}{ca_id}/delta", records.decode_delta)
+    is_number_used = delta is not None and delta.number >= number
+    return is_number_used or tx.get_checked(f"{CRLS}{ca_id}/head", records.decode_head) != head
+
+
+def _require_crl_issuer(tx: Transaction, revocation_signer: RevocationSigner, ca_id: str) -> None:
+    """Raise BadRequest if the CA's issuers were deleted, or lost the usage, while an HSM signed its CRL."""
+    if not revocation_signer.signer.is_external:
+        return
+    issuers = (load_issuer(tx, name) for name in load_directory(tx, ISSUER_DIRECTORY).names)
+    if not any(issuer.ca_id == ca_id and CRL_SIGNING in issuer.stored.usage for issuer in issuers):
+        raise BadRequest(f"{NO_SIGNER}: {ca_id}")
 
 
 def _select_first_weeks(names: list[str]) -> list[str]:
@@ -292,7 +332,7 @@ def adopt_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Iterab
 
 async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
     """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
-    async with engine.publish_lock:  # concurrent delta CRLs would get the same number
+    async with engine.publish_locks[ca_id]:  # concurrent delta CRLs would get the same number
         prefix, now = f"{CRLS}{ca_id}/", engine.now()
         head, revocation_signer = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
         names = engine.view.walk(prefix + "new", limit=DELTA_ENTRIES_MAX)
@@ -302,11 +342,12 @@ async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
         number = _compute_next_crl_number(engine, ca_id, head)
         entries = tuple(engine.view.get(f"{prefix}new/{name}") or b"" for name in names)
         validity = now, now + int(parse_duration(engine.get_crl_config().expiry))
-        delta = await engine.run(
-            revocation_signer.signer.private, _sign_delta, revocation_signer, head.number, number, validity, entries
+        delta = await engine.run_steps(
+            revocation_signer.signer.key, _sign_delta(revocation_signer, head.number, number, validity, entries)
         )
         with engine.view.transaction() as tx:
-            if tx.get_checked(prefix + "head", records.decode_head) == head:
+            if not _is_superseded(tx, ca_id, head, number):
+                _require_crl_issuer(tx, revocation_signer, ca_id)
                 tx.put(prefix + "delta", records.encode(delta))
         await tx.commit()
 
@@ -314,23 +355,24 @@ async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
 async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSigner, head: CRLHead) -> DeltaCRL:
     """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
     validity = head.this_update, head.next_update
-    return await engine.run(
-        revocation_signer.signer.private, _sign_delta, revocation_signer, head.number, head.number, validity, ()
+    return await engine.run_steps(
+        revocation_signer.signer.key, _sign_delta(revocation_signer, head.number, head.number, validity, ())
     )
 
 
 def _sign_delta(
     revocation_signer: RevocationSigner, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]
-) -> DeltaCRL:
-    frame = build_frame(revocation_signer.signer, revocation_signer.signature_options, number, validity, base)
-    signed = build_crl(revocation_signer.signer, revocation_signer.signature_options, frame, entries)
+) -> Steps[DeltaCRL]:
+    frame = build_frame(*revocation_signer, number, validity, base)
+    signed = yield from build_crl(*revocation_signer, frame, entries)
     return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], list=signed)
 
 
 async def refresh_crls(engine: PKIEngine) -> float:
     """Rebuild CRLs that expire soon and delta CRLs that are due. Return when the next rebuild is due.
 
-    Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild.
+    Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild,
+    or because the CA's HSM was unreachable.
     """
     config, now = engine.get_crl_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
@@ -343,13 +385,19 @@ async def refresh_crls(engine: PKIEngine) -> float:
         is_scheduled = config.auto_rebuild or config.disable
         has_pending_entries = not is_scheduled and bool(engine.view.walk(f"{CRLS}{ca_id}/new", limit=1))
         if head is None or has_pending_entries or head.next_update - now < margin:
-            await publish_crl(engine, ca_id)
+            await _rebuild_or_log(engine, ca_id, publish_crl(engine, ca_id))
             due = now
         elif not config.enable_delta:
             due = min(due, head.next_update - margin)
         elif delta is None or now - delta.this_update >= parse_duration(config.delta_rebuild_interval):
-            await publish_delta_crl(engine, ca_id)
+            await _rebuild_or_log(engine, ca_id, publish_delta_crl(engine, ca_id))
             due = now
         else:
             due = min(due, head.next_update - margin, delta.this_update + parse_duration(config.delta_rebuild_interval))
     return due
+
+
+async def _rebuild_or_log(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> None:
+    """Await a rebuild. The failure of one CA's HSM must not stop the CRLs of the others, nor the tidy."""
+    if error := await catch_external_failure(engine, ca_id, rebuild):
+        _log.warning("CRL was not rebuilt, its external key cannot sign", error=str(error))

@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from functools import cached_property
 from typing import Any, Final, TypeVar
@@ -26,11 +27,12 @@ from strongroom_node.engines.pki.records import (
 )
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints, decode_subject_key_id
-from strongroom_node.engines.pki.x509.keypair import PrivateKey, load_private
+from strongroom_node.engines.pki.x509.keypair import ExternalKey, SigningKey, load_private, load_public
 from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints, decode_dns_constraints
 from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
 from strongroom_node.engines.pki.x509.validity import ValidityLimits
 from strongroom_node.sdk.crypto.certificates import encode_pem
+from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.records import Records
@@ -53,6 +55,9 @@ ISSUER_DIRECTORY: Final = "config/issuers"
 ISSUERS_MAX: Final = 256
 """Maximum issuers per mount, and also maximum keys. Chain building searches all of them."""
 
+OCSP_SIGNATURES_MAX: Final = 4
+"""Concurrent calls to an HSM for a mount's OCSP responses. Anonymous clients must leave capacity for issuance."""
+
 ISSUING: Final = "issuing-certificates"
 CRL_SIGNING: Final = "crl-signing"
 _NO_DIRECTORY: Final = NameDirectory()
@@ -69,8 +74,10 @@ class LoadedKey:
         self.stored: CAKey = records.decode_key(packed)
 
     @cached_property
-    def private(self) -> PrivateKey:
-        """Return the private key."""
+    def signing_key(self) -> SigningKey:
+        """Return the private key, or the external key that takes its place."""
+        if self.stored.external_key_ref:
+            return ExternalKey(self.stored.external_key_ref, load_public(self.stored.public))
         return load_private(self.stored.private)
 
 
@@ -102,10 +109,10 @@ class LoadedIssuer:
         """Return the issuer's key in the form that the library's OCSP builders accept."""
         return self.certificate.as_responder()
 
-    def get_signer(self, private: PrivateKey) -> CASigner:
+    def get_signer(self, key: SigningKey) -> CASigner:
         """Return a signer for this issuer and key, cached until the key object changes."""
-        if self._signer is None or self._signer.private is not private:
-            self._signer = CASigner(self.certificate.subject, private, self.key_id)
+        if self._signer is None or self._signer.key is not key:
+            self._signer = CASigner(self.certificate.subject, key, self.key_id)
         return self._signer
 
     @cached_property
@@ -147,9 +154,12 @@ class PKIEngine(Engine):
     """A PKI mount."""
 
     def __init__(self, context: MountContext) -> None:
-        """Initialize the caches, and the lock that lets concurrent revocations share one CRL rebuild."""
+        """Initialize the caches, and the locks that let concurrent revocations share one CRL rebuild."""
         super().__init__(context)
-        self.publish_lock = asyncio.Lock()
+        self.publish_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """By CA, so that one whose HSM is slow does not delay the revocations of another."""
+        self.ocsp_slots = asyncio.Semaphore(OCSP_SIGNATURES_MAX)
+        self.ocsp_waiters = 0
         self.batch_scheduler = BatchScheduler()
         self.ocsp_cache: dict[bytes, Any] = {}
         """Cached OCSP responses by request, each with the inputs that it was built from."""
@@ -206,7 +216,7 @@ class PKIEngine(Engine):
                 "could not fetch the CA certificate (was one set?): unable to fetch corresponding key for issuer "
                 f"{name}; unable to use this issuer for signing"
             )
-        return issuer.get_signer(key.private)
+        return issuer.get_signer(key.signing_key)
 
     def get_validity_limits(self, issuer: LoadedIssuer | None = None) -> ValidityLimits:
         """Return the validity limits that the mount and an issuer impose."""
@@ -228,16 +238,42 @@ class PKIEngine(Engine):
         return CLUSTER.get(self.view) or _NO_CLUSTER
 
     def run_steps(self, key: object, steps: Steps[T]) -> Awaitable[T]:
-        """Run steps that use a key: in a thread for RSA, otherwise interleaved with those of other requests."""
+        """Run steps that use a key: in a thread for a slow key, otherwise interleaved with those of other requests.
+
+        With an external key, this waits for the HSM and raises the errors of `ExternalKeys.sign`.
+        """
+        if isinstance(key, ExternalKey):
+            return self._run_external_steps(key, steps)
         return (
             self.system.run_blocking(run_unbatched, steps)
             if is_slow_key(key)
             else self.batch_scheduler.run_steps(steps)
         )
 
+    async def _run_external_steps(self, key: ExternalKey, steps: Steps[T]) -> T:
+        external_keys = self.system.external_keys
+        signature = None
+        while True:
+            try:
+                request = steps.send(signature)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            signature = None
+            if request is not None:
+                signature = await external_keys.sign(key.reference, key.public, request.data, request.scheme)
+
     def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run a single function that uses a key, scheduled as in `run_steps`."""
         return self.run_steps(key, wrap_as_job(work, *args))
+
+    def check_key_type_is_readable(self, key_type: str) -> None:
+        """Raise BadRequest if an older node of the cluster would misread a key, issuer or role of this key type."""
+        if key_type == "mldsa" and not self.view.is_format_readable(MLDSA_FORMAT):
+            raise BadRequest(
+                f"the key type mldsa needs storage format {MLDSA_FORMAT}, "
+                "which not all nodes of this cluster support yet: upgrade them first"
+            )
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""

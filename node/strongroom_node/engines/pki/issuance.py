@@ -13,16 +13,18 @@ from strongroom_node.engines.pki.inventory import (
 from strongroom_node.engines.pki.records import CertificateURLs, Role
 from strongroom_node.engines.pki.role_policy import CertificateRequest, evaluate_request, is_expensive
 from strongroom_node.engines.pki.url_templates import resolve_issuer_urls
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.serials import generate_serial
-from strongroom_node.engines.pki.x509.signer import CASigner, IssuedCertificate, RSASignatureOptions
+from strongroom_node.engines.pki.x509.signer import CASigner, IssuedCertificate
 from strongroom_node.engines.pki.x509.template import ApprovedRequest, build_leaf_template
 from strongroom_node.engines.pki.x509.validity import RuleViolation, ValidityLimits
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 
 class SigningIssuer(msgspec.Struct, frozen=True):
@@ -89,7 +91,7 @@ def sign_certificate(
     `names` holds the names of the role and the requester. `verbatim` is a CSR whose subject and extensions are copied.
     """
     contents = build_leaf_template(role, approved, signing_issuer.addresses, verbatim)
-    yield
+    yield None
     options = RSASignatureOptions(role.signature_bits, role.use_pss)
     issued = yield from signing_issuer.signer.sign_certificate(
         contents, generate_serial(signing_issuer.now), key, options
@@ -110,7 +112,7 @@ def sign_certificate(
     return issued, store
 
 
-def require_unrevoked_issuer(tx: Transaction, issuer: str) -> None:
-    """Raise BadRequest if the issuer was revoked between signing a certificate and storing it."""
-    if ISSUING not in load_issuer(tx, issuer).stored.usage:
+def require_unrevoked_issuer(store: StorageView | Transaction, issuer: str) -> None:
+    """Raise BadRequest if the issuer was revoked between signing a certificate and storing or returning it."""
+    if ISSUING not in load_issuer(store, issuer).stored.usage:
         raise BadRequest("the issuer was revoked during the request; nothing was issued")

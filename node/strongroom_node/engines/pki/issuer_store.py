@@ -24,7 +24,13 @@ from strongroom_node.engines.pki.engine import (
 from strongroom_node.engines.pki.records import USAGES, CAKey, Issuer, NameDirectory
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_key_usage
-from strongroom_node.engines.pki.x509.keypair import PSS_ONLY, PrivateKey, encode_private_der, encode_public_der
+from strongroom_node.engines.pki.x509.keypair import (
+    PSS_ONLY,
+    ExternalKey,
+    SigningKey,
+    encode_private_der,
+    encode_public_der,
+)
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_storage.crypto.entropy import random_uuid
@@ -81,22 +87,32 @@ def remove_from_directory(tx: Transaction, path: str, record_id: str) -> bool:
     return was_default
 
 
-def add_key(tx: Transaction, private: PrivateKey, name: str = "") -> tuple[str, bool]:
+def build_key_record(key: SigningKey) -> CAKey:
+    """Build the stored record of a key."""
+    public = encode_public_der(key.public_key())
+    if isinstance(key, ExternalKey):
+        return CAKey(private=b"", public=public, external_key_ref=key.reference)
+    return CAKey(private=encode_private_der(key), public=public)
+
+
+def add_key(tx: Transaction, key: SigningKey, name: str = "") -> tuple[str, bool]:
     """Store one key, and return its id and whether it is new."""
-    (result,) = add_keys(tx, [private], name).items()
+    (result,) = add_keys(tx, [key], name).items()
     return result
 
 
-def add_keys(tx: Transaction, private_keys: Sequence[PrivateKey], name: str = "") -> dict[str, bool]:
+def add_keys(tx: Transaction, keys: Sequence[SigningKey], name: str = "") -> dict[str, bool]:
     """Store keys and link them to the issuers that lack them. Return for each key's id whether it is new."""
     key_ids, is_new = _index_keys(tx), dict[str, bool]()
-    for private in private_keys:
-        public = encode_public_der(private.public_key())
-        if public not in key_ids:
-            key_ids[public] = key_id = random_uuid()
-            tx.put(KEYS + key_id, records.encode(CAKey(private=encode_private_der(private), public=public)))
+    for record in map(build_key_record, keys):
+        key_id = key_ids.get(record.public)
+        if key_id is None:
+            key_ids[record.public] = key_id = random_uuid()
+            tx.put(KEYS + key_id, records.encode(record))
             is_new[key_id] = True
-        is_new.setdefault(key_ids[public], False)
+        elif key_id not in is_new:
+            _update_external_reference(tx, key_id, record)
+            is_new[key_id] = False
     if not any(is_new.values()):
         return is_new
     _put_names(tx, KEY_DIRECTORY, {key_id: name for key_id in is_new if is_new[key_id]})
@@ -108,6 +124,16 @@ def add_keys(tx: Transaction, private_keys: Sequence[PrivateKey], name: str = ""
             linked_ids.append(issuer_id)
     _update_default(tx, linked_ids, are_new=False)
     return is_new
+
+
+def _update_external_reference(tx: Transaction, key_id: str, record: CAKey) -> None:
+    """Follow an external key to its new reference. A key never moves silently between an HSM and the mount."""
+    stored = records.decode_key(tx.get(KEYS + key_id) or b"")
+    if bool(stored.external_key_ref) != bool(record.external_key_ref):
+        form = "an external key" if stored.external_key_ref else "a private key"
+        raise BadRequest(f"the mount already has this key as {form} (key {key_id}); delete that key first")
+    if stored.external_key_ref != record.external_key_ref:
+        tx.put(KEYS + key_id, records.encode(record))
 
 
 def _index_keys(tx: Transaction) -> dict[bytes, str]:

@@ -117,11 +117,15 @@ class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
         return sorted(name for name in self.names if name > after)[: None if limit < 0 else limit]
 
 
-class CAKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A private key (PKCS#8 DER) and its public key (SubjectPublicKeyInfo)."""
+class CAKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A private key (PKCS#8 DER) and its public key (SubjectPublicKeyInfo).
+
+    For a key in an HSM or KMS, `private` is empty and `external_key_ref` names it.
+    """
 
     private: bytes
     public: bytes
+    external_key_ref: str = ""
 
     def __repr__(self) -> str:
         """Omit the private key."""

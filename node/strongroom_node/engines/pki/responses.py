@@ -42,6 +42,7 @@ ISSUER: Final[Fields] = {**_ISSUER_NAMES, **_CERTIFICATE, "key_id": _KEY_NAMES["
 KEY: Final[Fields] = {
     **_KEY_NAMES,
     "key_type": Text("Type of the key."),
+    "external_key_ref": Text("Reference of a key in an HSM or KMS."),
     "subject_key_id": Text("Key identifier, as in certificates."),
 }
 NEW_KEY: Final[Fields] = {**KEY, **_PRIVATE_KEY}

@@ -8,6 +8,7 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import (
     REVOKED,
     build_pending_key,
+    catch_external_failure,
     find_revocation_signer,
     publish_if_pending,
     put_pending_entry,
@@ -105,8 +106,7 @@ async def revoke_certificate(
             raise BadRequest(SERIAL_CONFLICT)
     await tx.commit()
     response = Response(data={**describe_revocation(revocation), "state": "revoked"})
-    if not await ensure_on_crl(engine, signer.ca_id, not_after, serial):
-        response.warn(_NO_CRL)
+    response.warnings += await ensure_on_crl(engine, signer.ca_id, not_after, serial)
     if not has_crl_sign(signer.certificate):
         response.warn(NO_CRL_SIGN.format(signer_id))
     return response
@@ -121,19 +121,21 @@ def record_revocation(tx: Transaction, number: int, revocation: RevocationRecord
     )
 
 
-async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: str) -> bool:
-    """Wait until a CRL lists the entry, unless `auto_rebuild` is set. Return False if no issuer may sign the CRL.
+async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: str) -> list[str]:
+    """Wait until a CRL lists the entry, unless `auto_rebuild` is set. Return a warning if none can be signed now.
 
     This also runs for a repeated revocation: the first request may have failed, or its node may have stopped, before
     the CRL was rebuilt.
     """
     key = build_pending_key(ca_id, not_after, serial)
     if engine.get_crl_config().auto_rebuild or not engine.view.index_of(key):
-        return True
+        return []
     if find_revocation_signer(engine, ca_id) is None:
-        return False
-    await publish_if_pending(engine, ca_id, key)
-    return True
+        return [_NO_CRL]
+    error = await catch_external_failure(engine, ca_id, publish_if_pending(engine, ca_id, key))
+    return (
+        [] if error is None else [f"The certificate is revoked, and the CRL will list it once its key signs: {error}"]
+    )
 
 
 def describe_revocation(revocation: RevocationRecord) -> dict[str, Any]:

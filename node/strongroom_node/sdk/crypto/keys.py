@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes, PrivateKeyTypes
 from cryptography.x509.oid import PublicKeyAlgorithmOID
 
+from strongroom_node.sdk.crypto.mldsa import remove_expanded_key
 from strongroom_storage.crypto.entropy import random_bytes
 
 PRIVATE_KEY_BYTES_MAX: Final = 16 << 10
@@ -75,7 +76,7 @@ def load_private_key(der: bytes) -> PrivateKeyTypes:
     if len(der) > PRIVATE_KEY_BYTES_MAX:
         raise ValueError(f"the private key is larger than {PRIVATE_KEY_BYTES_MAX} bytes")
     check_key_algorithm(der)
-    return serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
+    return serialization.load_der_private_key(remove_expanded_key(der), None, unsafe_skip_rsa_key_validation=True)
 
 
 def validate_private_key(key: PrivateKeyTypes) -> None:

@@ -1,5 +1,6 @@
 """The parameter sets of ML-DSA (FIPS 204), by their numbers 44, 65 and 87."""
 
+import re
 from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric import mldsa
@@ -19,6 +20,19 @@ PUBLIC_KEY_CLASSES: Final[dict[int, type[MLDSAPublicKey]]] = {
 }
 MLDSA_FORMAT: Final = 4
 """The first storage format whose nodes can load an ML-DSA key."""
+
+_SEED_AND_EXPANDED_KEY: Final = re.compile(
+    rb"\x30\x82..(?P<header>\x02\x01\x00\x30\x0b\x06\x09\x60\x86\x48\x01\x65\x03\x04\x03[\x11-\x13])"
+    rb"\x04\x82..\x30\x82..\x04\x20(?P<seed>.{32})\x04\x82",
+    re.DOTALL,
+)
+"""PKCS#8 in the form `both` of RFC 9881, section 6. The header is the version and the algorithm."""
+
+
+def remove_expanded_key(der: bytes) -> bytes:
+    """Reduce an ML-DSA key in OpenSSL's default form to its seed, which is all the library reads. Keep other keys."""
+    match = _SEED_AND_EXPANDED_KEY.match(der)
+    return der if match is None else b"\x30\x34" + match["header"] + b"\x04\x22\x80\x20" + match["seed"]
 
 
 def get_parameter_set(public: MLDSAPublicKey) -> int:

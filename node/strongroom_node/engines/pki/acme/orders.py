@@ -35,7 +35,7 @@ from strongroom_node.engines.pki.issuance import evaluate_role, resolve_signing_
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import CertificateRequest
 from strongroom_node.engines.pki.x509.csr import CSR
-from strongroom_node.engines.pki.x509.keypair import encode_public_der
+from strongroom_node.engines.pki.x509.keypair import ExternalKey, encode_public_der
 from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address, is_host
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.template import ApprovedRequest
@@ -46,10 +46,12 @@ from strongroom_node.engines.pki.x509.validity import (
     parse_timestamp,
 )
 from strongroom_node.sdk.crypto.certificates import encode_pem
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_base62, random_bytes
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 IDENTIFIERS_MAX: Final = 100
 OPEN_ORDERS_MAX: Final = 300
@@ -194,11 +196,15 @@ def _describe_order(call: ACMERequest, name: str, order: Order) -> dict[str, Any
 
 def compute_status(engine: PKIEngine, order: Order) -> str:
     """Derive the status of an order from its authorizations."""
+    return _compute_status(engine.view, order, engine.now())
+
+
+def _compute_status(store: StorageView | Transaction, order: Order, now: int) -> str:
     if order.serial:
         return "valid"
-    authorizations = [AUTHORIZATIONS.get(engine.view, name) for name in order.authorizations]
+    authorizations = [AUTHORIZATIONS.get(store, name) for name in order.authorizations]
     statuses = {"invalid" if authorization is None else authorization.status for authorization in authorizations}
-    if order.expires <= engine.now() or not statuses <= {"pending", "valid"}:
+    if order.expires <= now or not statuses <= {"pending", "valid"}:
         return "invalid"
     return "ready" if statuses == {"valid"} else "pending"
 
@@ -235,9 +241,16 @@ async def finalize_order(call: ACMERequest) -> Response:
     approved = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
     signing_issuer, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
-    issued, store = await call.engine.run_steps(
-        signing_issuer.signer.private, sign_certificate(signing_issuer, role, approved, csr.key, names)
-    )
+    signing_key = signing_issuer.signer.key
+    try:
+        issued, store = await call.engine.run_steps(
+            signing_key, sign_certificate(signing_issuer, role, approved, csr.key, names)
+        )
+    except RequestError as error:
+        if not isinstance(signing_key, ExternalKey):
+            raise
+        # Anyone may have an account, so the HSM's own error is not disclosed. The order stays ready.
+        raise ACMEProblem("serverInternal", f"the external key {signing_key.reference} did not sign") from error
     finalized_order = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
     key = f"{call.account_id}/{name}"
     with call.engine.view.transaction() as tx:
@@ -246,6 +259,8 @@ async def finalize_order(call: ACMERequest) -> Response:
             raise ACMEProblem("orderNotReady", "the order was finalized by another request")
         if account.status != "valid":
             raise ACMEProblem("unauthorized", f"the account is {account.status}")
+        if _compute_status(tx, order, call.engine.now()) != "ready":
+            raise ACMEProblem("orderNotReady", "the order expired, or an authorization was deactivated")
         store(tx)
         ORDERS.put(tx, key, order, finalized_order)
         untrack_open_order(tx, key, order.expires)

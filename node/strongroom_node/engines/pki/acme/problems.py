@@ -17,6 +17,7 @@ STATUS: Final = {
     "orderNotReady": 403,
     "rateLimited": 429,
     "rejectedIdentifier": 400,
+    "serverInternal": 500,
     "unauthorized": 403,
     "unsupportedContact": 400,
     "unsupportedIdentifier": 400,

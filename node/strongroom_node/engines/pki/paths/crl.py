@@ -6,6 +6,7 @@ from typing import Any, Final
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.conditional import build_conditional_response
 from strongroom_node.engines.pki.crl_publisher import (
+    catch_external_failure,
     find_delta,
     find_revocation_signer,
     iter_crl_chunks,
@@ -18,7 +19,7 @@ from strongroom_node.engines.pki.engine import CRL_CONFIG, DEFAULT_CRL_CONFIG, P
 from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
 from strongroom_node.engines.pki.records import CRLConfig, CRLHead
 from strongroom_node.sdk.crypto.certificates import encode_pem
-from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
+from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import Handler, Path
@@ -189,12 +190,18 @@ async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
 
 
 async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
+    """Rebuild the CRLs of all CAs, and only then raise the error of an external key that could not sign."""
     response = Response(data={"success": True})
+    errors: list[RequestError] = []
     for ca_id, issuer in map_cas_to_issuers(engine).items():
         if find_revocation_signer(engine, ca_id) is None:
             response.warn(f"no issuer of {issuer.certificate.subject} may sign CRLs")
-        else:
-            await (publish_delta_crl if delta else publish_crl)(engine, ca_id)
+        elif error := await catch_external_failure(
+            engine, ca_id, (publish_delta_crl if delta else publish_crl)(engine, ca_id)
+        ):
+            errors.append(error)
+    if errors:
+        raise errors[0]
     return response
 
 
@@ -215,7 +222,10 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
         before.auto_rebuild and not after.auto_rebuild
     ):
-        response.warnings += (await _rebuild_crls(engine, delta=False)).warnings
+        try:
+            response.warnings += (await _rebuild_crls(engine, delta=False)).warnings
+        except RequestError as error:
+            response.warn(f"The settings are stored, but a CRL was not rebuilt; read crl/rotate later: {error}")
     return response
 
 

@@ -101,6 +101,10 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     certificates, private_keys = await engine.system.run_long(parse_bundle, text)
     if private_keys and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
+    for public in [certificate.public_key() for certificate in certificates] + [
+        key.public_key() for key in private_keys
+    ]:
+        engine.check_key_type_is_readable(keypair.get_key_type(public))
     added = {random_uuid(): certificate for certificate in certificates}
     verified = await precompute_chain_signatures(engine, added)
     with engine.view.transaction() as tx:
@@ -108,7 +112,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
         issuers = add_issuers(tx, added, verified)
         mapping = {name: load_issuer(tx, name).stored.key for name in issuers}
     await tx.commit()
-    await publish_missing_crls(engine)
+    warnings = await publish_missing_crls(engine, *keys, *mapping.values())
     response = Response(
         data={
             "imported_issuers": [name for name, is_new in issuers.items() if is_new] or None,
@@ -116,7 +120,8 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
             "imported_keys": [name for name, is_new in keys.items() if is_new] or None,
             "existing_keys": [name for name, is_new in keys.items() if not is_new] or None,
             "mapping": mapping,
-        }
+        },
+        warnings=warnings,
     )
     response.warnings += await complete_deferred_revocations(engine)
     response.warnings += list_crl_sign_warnings(engine, {*keys, *mapping.values()})

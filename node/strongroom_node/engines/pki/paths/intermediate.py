@@ -24,12 +24,12 @@ from strongroom_node.engines.pki.paths.root import list_issuer_certificates
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
 from strongroom_node.engines.pki.records import Role
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.keypair import encode_public_der, get_key_spec
 from strongroom_node.engines.pki.x509.serials import generate_serial
-from strongroom_node.engines.pki.x509.signer import RSASignatureOptions
 from strongroom_node.engines.pki.x509.template import (
     ISSUER_EXTENSIONS,
     ApprovedRequest,
@@ -74,7 +74,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     engine.require_active()
     options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
     issued = await engine.run_steps(
-        signing_issuer.signer.private,
+        signing_issuer.signer.key,
         signing_issuer.signer.sign_certificate(contents, generate_serial(signing_issuer.now), csr.key, options),
     )
     entries = build_storage_entries(issued, signing_issuer.name, extract_indexed_names(ParsedCertificate(issued.der)))
@@ -142,7 +142,8 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
     steps = signing_issuer.signer.sign_certificate(
         contents, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
     )
-    issued = await engine.run_steps(signing_issuer.signer.private, steps)
+    issued = await engine.run_steps(signing_issuer.signer.key, steps)
+    require_unrevoked_issuer(engine.view, signing_issuer.name)
     return Response(data={"certificate": encode_pem("CERTIFICATE", issued.der), "issuing_ca": issuer.pem})
 
 

@@ -26,6 +26,7 @@ from strongroom_node.engines.pki.formats import (
 from strongroom_node.engines.pki.issuance import (
     SigningIssuer,
     evaluate_role,
+    require_unrevoked_issuer,
     resolve_signing_issuer,
     select_issuer,
     sign_certificate,
@@ -211,7 +212,9 @@ async def _issue_certificate(
     if csr is None or is_expensive(role, cert_request):
         signing_issuer = resolve_signing_issuer(engine, signing_issuer.name)  # it may have been revoked in the meantime
     steps = _build_response_data(request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim)
-    data, store = await engine.run_steps(signing_issuer.signer.private, steps)
+    data, store = await engine.run_steps(signing_issuer.signer.key, steps)
+    if store is None and signing_issuer.signer.is_external:
+        require_unrevoked_issuer(engine.view, signing_issuer.name)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
     response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
@@ -235,11 +238,11 @@ def _build_response_data(
     else:
         block = keypair.encode_key_block(key, request.get("private_key_format"))
         public, verbatim = keypair.derive_public_der(key, block), None
-        yield
+        yield None
     issued, store = yield from sign_certificate(
         signing_issuer, role, approved, public, (request.get("role", ""), _get_display_name(request)), verbatim
     )
-    yield
+    yield None
     chain = format_certificates(signing_issuer.chain, without_roots=request.get("remove_roots_from_chain", False))
     data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, output_format)
     if block is not None:

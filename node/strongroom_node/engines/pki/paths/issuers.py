@@ -34,7 +34,7 @@ from strongroom_node.engines.pki.paths.urls import FIELDS as ADDRESS_FIELDS
 from strongroom_node.engines.pki.paths.urls import update_urls
 from strongroom_node.engines.pki.records import USAGES, CertificateURLs, Issuer, NameDirectory
 from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
-from strongroom_node.engines.pki.x509.crl_builder import ALGORITHMS
+from strongroom_node.engines.pki.x509.algorithms import ALGORITHMS, RSASignatureOptions, select_algorithm
 from strongroom_node.engines.pki.x509.keypair import get_key_spec
 from strongroom_node.engines.pki.x509.serials import format_serial
 from strongroom_node.engines.pki.x509.validity import LEAF_BEHAVIORS, format_timestamp
@@ -113,7 +113,7 @@ def _list_algorithms(issuer: LoadedIssuer) -> list[str]:
     kind = get_key_spec(issuer.certificate.public_key())
     if kind.type == "rsa":
         return [name for name in ALGORITHMS if "RSA" in name]
-    return ["Ed25519" if kind.type == "ed25519" else f"ECDSAWithSHA{min(max(kind.bits, 256), 512)}"]
+    return [select_algorithm(kind, RSASignatureOptions()).name]
 
 
 def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:

@@ -33,7 +33,8 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response, listing
 
-NO_KMS: Final = "KMS keys are not supported: generate an internal key"
+EXTERNAL_KEY_TYPE: Final = "external-key"
+_UNUSED_FIELDS: Final = {"existing": ("key_type", "key_bits", "key_name"), "kms": ("key_type", "key_bits")}
 
 
 def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
@@ -46,37 +47,76 @@ def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
 
 
 def _describe_key(engine: PKIEngine, name: str, key: LoadedKey) -> dict[str, Any]:
-    kind = keypair.get_key_spec(key.private)
-    return {"key_id": name, "key_name": engine.get_key_directory().names.get(name, ""), "key_type": kind.type}
+    data = {"key_id": name, "key_name": engine.get_key_directory().names.get(name, "")}
+    if key.stored.external_key_ref:
+        return data | {"key_type": EXTERNAL_KEY_TYPE, "external_key_ref": key.stored.external_key_ref}
+    return data | {"key_type": keypair.get_key_type(key.signing_key)}
 
 
 async def generate(engine: PKIEngine, request: Request) -> Response | None:
-    """Generate and store a key."""
-    exported = request.fields["exported"]
-    if exported == "kms":
-        raise BadRequest(NO_KMS)
-    if exported not in {"internal", "exported"}:
-        raise BadRequest('keys must be generated as "internal" or "exported"')
+    """Generate and store a key, or store the reference to an external key."""
+    source = request.fields["exported"]
+    if source not in {"internal", "exported", "kms"}:
+        raise BadRequest('keys must be generated as "internal", "exported" or "kms"')
+    key = await create_ca_key(engine, request, source)
+    response = await _store_key(engine, request, key)
+    response.warnings += list_unused_key_warnings(request, source)
+    return response
+
+
+async def create_ca_key(engine: PKIEngine, request: Request, source: str) -> keypair.SigningKey:
+    """Generate a key, or return the existing or external one that the request names. Raises RequestError."""
+    reference = request.get("external_key_ref", "")
+    if reference and source != "kms":
+        raise BadRequest(f'cannot specify "external_key_ref" on "{source}"-typed generation requests; use .../kms')
+    if source == "existing":
+        return resolve_key(engine, request.get("key_ref"))[1].signing_key
+    if source == "kms" and not reference:
+        raise BadRequest('"external_key_ref" is required for kms typed key generation')
+    check_name(engine.get_key_directory(), KEY_DIRECTORY, request.get("key_name", ""))
+    if source == "kms":
+        engine.require_active()
+        return keypair.pin_external_key(reference, await engine.system.external_keys.fetch_public_key(reference))
     kind = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"))
     if kind.type == "any":
         raise BadRequest("unknown key type any")
-    check_name(engine.get_key_directory(), KEY_DIRECTORY, request.get("key_name", ""))
     engine.require_active()
-    private = await generate_private_key(engine, kind)
-    with engine.view.transaction() as tx:
-        added, _ = add_key(tx, private, request.get("key_name", ""))
-    await tx.commit()
-    data = {"key_id": added, "key_name": request.get("key_name", ""), "key_type": kind.type}
-    if exported == "exported":
-        data["private_key"] = keypair.encode_key_pem(private, "") + "\n"
-    return Response(data=data)
+    engine.check_key_type_is_readable(kind.type)
+    return await generate_private_key(engine, kind)
+
+
+def list_unused_key_warnings(request: Request, source: str) -> list[str]:
+    """Return a warning if the request describes a new key although none is generated."""
+    unused = [name for name in _UNUSED_FIELDS.get(source, ()) if request.fields.get(name)]
+    kind = "an external" if source == "kms" else "an existing"
+    return [f"{', '.join(unused)} had no effect, because {kind} key was used"] if unused else []
 
 
 async def generate_private_key(engine: PKIEngine, kind: KeySpec) -> keypair.PrivateKey:
-    """Generate a private key, off the event loop for RSA."""
+    """Generate a private key, off the event loop for RSA and ML-DSA."""
     if kind.type == "rsa":
         return await engine.system.run_long(keypair.generate_key, kind)
+    if kind.type == "mldsa":
+        return await engine.system.run_blocking(keypair.generate_key, kind)
     return await engine.batch_scheduler.run(keypair.generate_key, kind)
+
+
+async def _store_key(engine: PKIEngine, request: Request, key: keypair.SigningKey) -> Response:
+    """Store a key, and build the first CRL of the issuers that were waiting for it."""
+    with engine.view.transaction() as tx:
+        added, is_new = add_key(tx, key, request.get("key_name", ""))
+        name = load_directory(tx, KEY_DIRECTORY).names[added]
+    await tx.commit()
+    data = {"key_id": added, "key_name": name, "key_type": keypair.get_key_type(key.public_key())}
+    if isinstance(key, keypair.ExternalKey):
+        data["external_key_ref"] = key.reference
+    elif request.relative == "keys/generate/exported":
+        data["private_key"] = keypair.encode_key_pem(key, "") + "\n"
+    response = Response(data=data, warnings=await publish_missing_crls(engine, added))
+    response.warnings += list_crl_sign_warnings(engine, {added})
+    if not is_new:
+        response.warn("Key already imported, use key/ endpoint to update name.")
+    return response
 
 
 async def import_key(engine: PKIEngine, request: Request) -> Response | None:
@@ -90,22 +130,14 @@ async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     if len(blocks) != 1:
         raise BadRequest(f"only a single key can be present within the pem_bundle for importing, not {len(blocks)}")
     private = await engine.system.run_blocking(keypair.parse_ca_key, blocks[0])
-    with engine.view.transaction() as tx:
-        added, is_new = add_key(tx, private, request.get("key_name", ""))
-        name = load_directory(tx, KEY_DIRECTORY).names[added]
-    await tx.commit()
-    await publish_missing_crls(engine)
-    response = Response(data={"key_id": added, "key_name": name, "key_type": keypair.get_key_spec(private).type})
-    response.warnings += list_crl_sign_warnings(engine, {added})
-    if not is_new:
-        response.warn("Key already imported, use key/ endpoint to update name.")
-    return response
+    engine.check_key_type_is_readable(keypair.get_key_type(private))
+    return await _store_key(engine, request, private)
 
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """Return a key's metadata. The private key is never returned."""
     name, key = resolve_key(engine, request.fields["key_ref"])
-    public: Any = key.private.public_key()
+    public: Any = key.signing_key.public_key()
     identifier = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")
     return Response(data={**_describe_key(engine, name, key), "subject_key_id": identifier})
 
@@ -168,12 +200,13 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 KEY_FIELDS: Final[dict[str, Field]] = {
-    "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa", common=True),
-    "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
+    "key_type": Text("Type of the new key: rsa, ec, ed25519 or mldsa.", default="rsa", common=True),
+    "key_bits": Int("Key size in bits, or 44, 65 or 87 for mldsa; 0 for the key type's default.", default=0),
     "key_name": Text("Name of the key."),
+    "external_key_ref": Text("For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` of sys/external-keys."),
     **dict.fromkeys(
         ("managed_key_id", "managed_key_name"),
-        Ignored("Managed keys are not supported; the key is stored in this mount."),
+        Ignored("Managed keys are not supported; use `kms` with external_key_ref."),
     ),
 }
 
@@ -184,7 +217,7 @@ PATHS = (
         fields=KEY_FIELDS,
         update=generate,
         response_fields=responses.NEW_KEY,
-        help="Generate a key.",
+        help="Generate a key, or with `kms` add an external one.",
     ),
     Path(
         "keys/import",

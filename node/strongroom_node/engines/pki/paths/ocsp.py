@@ -1,8 +1,13 @@
-"""The OCSP responder (RFC 6960), which runs on any node and requires no token."""
+"""The OCSP responder (RFC 6960), which runs on any node and requires no token.
 
-from typing import Any, Final, NamedTuple
+An unknown serial number is `good`, because not every certificate is stored.
+"""
+
+import asyncio
+from typing import Final, NamedTuple
 
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
@@ -10,9 +15,11 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import REVOKED, RevocationSigner, find_revocation_signer
 from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
+from strongroom_node.engines.pki.x509.ocsp_response import encode_response_data, encode_successful_response
 from strongroom_node.engines.pki.x509.serials import format_serial_key
-from strongroom_node.engines.pki.x509.signer import build_signing_options, to_datetime
 from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
@@ -29,30 +36,31 @@ NONCE_BYTES_MAX: Final = 128
 CACHE_ENTRIES_MAX: Final = 5_000
 """Maximum number of cached responses (2 MB). The cache is cleared when it is full."""
 
-_REASONS: Final = {
-    1: x509.ReasonFlags.key_compromise,
-    2: x509.ReasonFlags.ca_compromise,
-    3: x509.ReasonFlags.affiliation_changed,
-    4: x509.ReasonFlags.superseded,
-    5: x509.ReasonFlags.cessation_of_operation,
-    6: x509.ReasonFlags.certificate_hold,
-    9: x509.ReasonFlags.privilege_withdrawn,
-    10: x509.ReasonFlags.aa_compromise,
-}
+EXTERNAL_WAITERS_MAX: Final = 256
+"""Requests of a mount that wait for their turn at an external key. Further ones get `tryLater`."""
+EXTERNAL_WAIT_SECONDS: Final = 5.0
+"""How long each of them waits. OCSP clients give up after 10 to 15 s."""
+
+_SHA1: Final = hashes.SHA1()  # noqa: S303  -- RFC 6960 prescribes it for the responder ID
 _STATUS: Final = {
     ocsp.OCSPResponseStatus.MALFORMED_REQUEST: 400,
     ocsp.OCSPResponseStatus.UNAUTHORIZED: 401,
+    ocsp.OCSPResponseStatus.TRY_LATER: 503,
 }
 
 
 class CachedOCSPResponse(NamedTuple):
-    """A cached response with its inputs. It is reused up to `valid_until`, as long as the inputs are unchanged."""
+    """A cached response with its inputs. It is reused as long as they are unchanged.
 
-    valid_until: int
+    After `refresh_at`, it is served only while an external key cannot sign, and at most until `next_update`.
+    """
+
+    refresh_at: int
     issuer: LoadedIssuer
     revocation: RevocationRecord | None
     expiry: str
     der: bytes
+    next_update: int
 
 
 def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
@@ -74,8 +82,7 @@ async def handle_get(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
-    config, now = engine.get_crl_config(), engine.now()
-    if config.ocsp_disable:
+    if engine.get_crl_config().ocsp_disable:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     try:
         ocsp_request = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
@@ -85,35 +92,45 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     if issuer is None or ocsp_request.serial_number < 0:  # the library cannot encode a negative serial number
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
+    return await _report_status(engine, raw, ocsp_request, nonce, issuer)
+
+
+async def _report_status(
+    engine: PKIEngine, raw: bytes, ocsp_request: ocsp.OCSPRequest, nonce: x509.OCSPNonce | None, issuer: LoadedIssuer
+) -> Response:
+    config = engine.get_crl_config()
+    now = engine.now()
     revocation = engine.view.get_checked(
         REVOKED + format_serial_key(ocsp_request.serial_number), records.decode_revoked
     )
     if revocation is not None and revocation.ca_id != issuer.ca_id:
         revocation = None
     cached = engine.ocsp_cache.get(raw)
-    if cached is not None and cached[1:4] == (issuer, revocation, config.ocsp_expiry) and now <= cached.valid_until:
-        return Response(raw=EncodedResponse(200, cached.der, RESPONSE_CONTENT_TYPE))
+    if cached is not None and cached[1:4] != (issuer, revocation, config.ocsp_expiry):
+        cached = None
+    if cached is not None and now <= cached.refresh_at:
+        return _build_response(cached.der)
     expiry = int(parse_duration(config.ocsp_expiry))
     revocation_signer = find_revocation_signer(engine, issuer.ca_id, "ocsp-signing")
     if revocation_signer is None:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    response_der = await engine.run(
-        revocation_signer.signer.private,
-        _sign_response,
-        ocsp_request,
-        nonce,
-        revocation,
-        revocation_signer,
-        issuer,
-        now,
-        expiry,
-    )
+    times = now, now + expiry if expiry else None
+    body = encode_response_data(ocsp_request, nonce, revocation, issuer.compute_ocsp_hashes(_SHA1)[1], times)
+    response_der = await _sign_response(engine, revocation_signer, body)
+    if response_der is None:
+        if cached is not None and engine.now() < cached.next_update:
+            return _build_response(cached.der)
+        return _build_error_response(ocsp.OCSPResponseStatus.TRY_LATER)
     if nonce is None:
         if len(engine.ocsp_cache) >= CACHE_ENTRIES_MAX:
             engine.ocsp_cache.clear()
         engine.ocsp_cache[raw] = CachedOCSPResponse(
-            now + expiry // 2, issuer, revocation, config.ocsp_expiry, response_der
+            now + expiry // 2, issuer, revocation, config.ocsp_expiry, response_der, now + expiry
         )
+    return _build_response(response_der)
+
+
+def _build_response(response_der: bytes) -> Response:
     return Response(raw=EncodedResponse(200, response_der, RESPONSE_CONTENT_TYPE))
 
 
@@ -139,34 +156,29 @@ def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIss
     return None
 
 
-def _sign_response(
-    ocsp_request: ocsp.OCSPRequest,
-    nonce: x509.OCSPNonce | None,
-    revocation: RevocationRecord | None,
-    revocation_signer: RevocationSigner,
-    issuer: LoadedIssuer,
-    now: int,
-    expiry: int,
-) -> bytes:
-    """Build and sign a response. An unknown serial number is `good`, because not every certificate is stored."""
-    builder = ocsp.OCSPResponseBuilder().add_response_by_hash(
-        issuer_name_hash=ocsp_request.issuer_name_hash,
-        issuer_key_hash=ocsp_request.issuer_key_hash,
-        serial_number=ocsp_request.serial_number,
-        algorithm=ocsp_request.hash_algorithm,
-        cert_status=ocsp.OCSPCertStatus.GOOD if revocation is None else ocsp.OCSPCertStatus.REVOKED,
-        this_update=to_datetime(now),
-        next_update=to_datetime(now + expiry) if expiry else None,
-        revocation_time=None if revocation is None else to_datetime(revocation.time),
-        revocation_reason=None if revocation is None else _REASONS.get(revocation.reason),
-    )
-    builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.responder)
-    if nonce is not None:
-        builder = builder.add_extension(nonce, critical=False)
-    private: Any = revocation_signer.signer.private
-    return builder.sign(
-        private, build_signing_options(private, revocation_signer.signature_options)["algorithm"]
-    ).public_bytes(Encoding.DER)
+async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner, body: bytes) -> bytes | None:
+    """Sign a response. Return None if an external key cannot sign now; an anonymous client is not told why."""
+    signer, options = revocation_signer
+    if not signer.is_external:
+        # Go's OCSP clients cannot verify PSS. Only an external key, which may support nothing else, uses it here.
+        steps = signer.sign_structure(body, RSASignatureOptions(options.hash_bits))
+        return encode_successful_response(await engine.run_steps(signer.key, steps))
+    if engine.ocsp_waiters >= EXTERNAL_WAITERS_MAX:
+        return None
+    engine.ocsp_waiters += 1
+    try:
+        async with asyncio.timeout(EXTERNAL_WAIT_SECONDS):
+            await engine.ocsp_slots.acquire()
+    except TimeoutError:
+        return None
+    finally:
+        engine.ocsp_waiters -= 1
+    try:
+        return encode_successful_response(await engine.run_steps(signer.key, signer.sign_structure(body, options)))
+    except RequestError:
+        return None
+    finally:
+        engine.ocsp_slots.release()
 
 
 PATHS = (

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.crl_publisher import RevocationSigner, get_revocation_signer
@@ -14,10 +15,10 @@ from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
 from strongroom_node.engines.pki.paths.crl import LABEL
 from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.engines.pki.x509.crl_builder import ISSUER_FIELD
-from strongroom_node.engines.pki.x509.der import SEQUENCE, encode_bit_string, encode_element, get_member, replace_member
+from strongroom_node.engines.pki.x509.crl_builder import IncrementalSigner
+from strongroom_node.engines.pki.x509.der import encode_signed, get_member, replace_member
 from strongroom_node.engines.pki.x509.serials import format_serial, parse_serial
-from strongroom_node.engines.pki.x509.signer import build_signing_options, to_datetime
+from strongroom_node.engines.pki.x509.signer import to_datetime
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.crypto.certificates import UNREADABLE, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
@@ -30,6 +31,10 @@ from strongroom_node.sdk.response import Response
 
 ENTRIES_MAX: Final = 100_000
 """Maximum entries per CRL. That many take more than a second in a thread."""
+
+_ALGORITHM_MEMBER: Final = 1
+_ISSUER_MEMBER: Final = 2
+"""Positions in a TBSCertList. The issuer's name is put there afterwards, because the library would re-encode it."""
 
 CRLEntries = dict[int, x509.RevokedCertificate]
 Extensions = list[x509.Extension[x509.ExtensionType]]
@@ -165,22 +170,24 @@ async def _handle_signing_request(
     if base >= 0:
         generated_extensions.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
-    der, warnings = await engine.system.run_long(
-        _sign_crl, revocation_signer, generated_extensions, (now, now + seconds), read, inputs
+    body, incremental_signer, warnings = await engine.system.run_long(
+        _prepare_crl, revocation_signer, generated_extensions, (now, now + seconds), read, inputs
     )
+    signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
+    der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER), signature)
     return Response(
         data={"crl": encode_base64(der) if output_format == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
     )
 
 
-def _sign_crl(
+def _prepare_crl(
     revocation_signer: RevocationSigner,
     generated_extensions: list[x509.ExtensionType],
     times: tuple[int, int],
     read: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
     inputs: tuple[object, ...],
-) -> tuple[bytes, list[str]]:
-    """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
+) -> tuple[bytes, IncrementalSigner, list[str]]:
+    """Encode and hash the TBSCertList, and return it with its signer and any warnings. Raises BadRequest."""
     entries, extra_extensions, warnings = read(*inputs)
     extensions = [
         x509.Extension(extension.oid, isinstance(extension, x509.DeltaCRLIndicator), extension)
@@ -190,17 +197,14 @@ def _sign_crl(
     builder = x509.CertificateRevocationListBuilder(
         x509.Name([]), this_update, next_update, [*extensions, *extra_extensions], list(entries.values())
     )
-    private: Any = revocation_signer.signer.private
-    template = builder.sign(
-        private, **build_signing_options(private, revocation_signer.signature_options)
-    ).tbs_certlist_bytes
-    body = replace_member(template, ISSUER_FIELD, revocation_signer.signer.name.public_bytes())
-    return encode_element(
-        SEQUENCE,
-        body
-        + get_member(body, 1)
-        + encode_bit_string(revocation_signer.signer.sign(body, revocation_signer.signature_options)),
-    ), warnings
+    signer, options = revocation_signer
+    # The library encodes a CRL only while it signs it, and the issuer's key may be external.
+    body = builder.sign(Ed25519PrivateKey.generate(), None).tbs_certlist_bytes
+    body = replace_member(body, _ALGORITHM_MEMBER, signer.get_algorithm(options).identifier)
+    body = replace_member(body, _ISSUER_MEMBER, signer.name.public_bytes())
+    incremental_signer = IncrementalSigner(signer, options)
+    incremental_signer.update(body)
+    return body, incremental_signer, warnings
 
 
 _COMMON: Final[dict[str, Field]] = {

@@ -153,7 +153,9 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked)
     await tx.commit()
     if parent_ca_id:
-        await ensure_on_crl(engine, parent_ca_id, issuer.not_after, format_serial_key(issuer.certificate.serial_number))
+        warnings += await ensure_on_crl(
+            engine, parent_ca_id, issuer.not_after, format_serial_key(issuer.certificate.serial_number)
+        )
     return Response(data=describe_issuer(engine, name), warnings=warnings)
 
 

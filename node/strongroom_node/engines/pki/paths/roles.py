@@ -12,7 +12,7 @@ from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
 from strongroom_node.engines.pki.x509.name_syntax import NameInvalid
 from strongroom_node.engines.pki.x509.policies import PolicyListField, parse_oid, parse_policy
-from strongroom_node.engines.pki.x509.template import list_country_warnings
+from strongroom_node.engines.pki.x509.template import list_country_warnings, parse_key_usage
 from strongroom_node.engines.pki.x509.validity import (
     NOT_AFTER_BOUNDS,
     NOT_BEFORE_BOUNDS,
@@ -30,6 +30,7 @@ _DURATIONS: Final = ("ttl", "max_ttl", "not_before_duration")
 ITEMS_MAX: Final = 1000
 """Maximum items in all lists of a role together. Every request is compared with them."""
 
+_ENCRYPTION_USAGES: Final = frozenset({"KeyAgreement", "KeyEncipherment", "DataEncipherment"})
 _GENERATE_LEASE_WARNING: Final = (
     "it is encouraged to disable generate_lease and rely on PKI's native capabilities when possible; this option can "
     "cause instance-wide issues with large numbers of issued certificates"
@@ -38,6 +39,7 @@ _GENERATE_LEASE_WARNING: Final = (
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
+    engine.check_key_type_is_readable(request.get("key_type"))
     role = await ROLES.change(engine, request, _apply_request)
     response = Response(data=describe_role(role))
     _add_role_warnings(engine, role, response)
@@ -77,6 +79,8 @@ def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> Non
         )
     if role.generate_lease:
         response.warn(_GENERATE_LEASE_WARNING)
+    if role.key_type == "mldsa" and parse_key_usage(role.key_usage) & _ENCRYPTION_USAGES:
+        response.warn("an ML-DSA key only signs, and RFC 9881 forbids the other usages: set key_usage=DigitalSignature")
     response.warnings += list_country_warnings(role)
 
 
@@ -192,7 +196,9 @@ _FIELDS: Final[dict[str, Field]] = {
         ignores_null=True,
     ),
     # --- keys and usages
-    "key_type": Text("Key type: rsa, ec, ed25519, or any to accept every type in CSRs.", default="rsa", common=True),
+    "key_type": Text(
+        "Key type: rsa, ec, ed25519, mldsa, or any to accept every type in CSRs.", default="rsa", common=True
+    ),
     "key_bits": Int("Size of generated keys, and minimum size of keys in CSRs, in bits; 0 for the default."),
     "signature_bits": Int("Hash size in bits for an RSA issuer's signatures; 0 for the default."),
     "use_pss": Bool("Whether an RSA issuer signs with PSS."),

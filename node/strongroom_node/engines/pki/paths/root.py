@@ -22,15 +22,16 @@ from strongroom_node.engines.pki.formats import add_private_key, build_certifica
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuance import evaluate_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
-from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, NO_KMS, generate_private_key, resolve_key
+from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_warnings
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
 from strongroom_node.engines.pki.url_templates import expand_urls
 from strongroom_node.engines.pki.x509 import keypair
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.engines.pki.x509.keypair import KeySpec, PrivateKey
+from strongroom_node.engines.pki.x509.keypair import ExternalKey, SigningKey
 from strongroom_node.engines.pki.x509.serials import generate_serial
-from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
+from strongroom_node.engines.pki.x509.signer import CASigner
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, DistinguishedName
 from strongroom_node.engines.pki.x509.template import ApprovedRequest, CertificateTemplate
 from strongroom_node.sdk.crypto.certificates import encode_pem
@@ -49,21 +50,12 @@ def _get_key_source(request: Request) -> str:
     return "existing" if request.relative == _CROSS_SIGN else str(request.fields["exported"])
 
 
-async def _generate_or_load_key(engine: PKIEngine, request: Request) -> PrivateKey:
-    """Generate the key of a new CA, or return an existing one. Raises BadRequest."""
-    exported = _get_key_source(request)
-    if exported not in _KINDS:
+async def _generate_or_load_key(engine: PKIEngine, request: Request) -> SigningKey:
+    """Generate the key of a new CA, or return an existing or external one. Raises RequestError."""
+    source = _get_key_source(request)
+    if source not in _KINDS:
         raise BadRequest('the "exported" path parameter must be "internal", "existing", exported" or "kms"')
-    if exported == "kms":
-        raise BadRequest(NO_KMS)
-    if exported == "existing":
-        return resolve_key(engine, request.get("key_ref"))[1].private
-    kind = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"))
-    if kind.type == "any":
-        raise BadRequest("unknown key type any")
-    check_name(engine.get_key_directory(), KEY_DIRECTORY, request.get("key_name", ""))
-    engine.require_active()
-    return await generate_private_key(engine, kind)
+    return await create_ca_key(engine, request, source)
 
 
 async def _check_names(engine: PKIEngine, request: Request, role: Role) -> ApprovedRequest:
@@ -80,15 +72,13 @@ def list_issuer_certificates(engine: PKIEngine) -> list[ParsedCertificate]:
     return [engine.get_issuer(issuer_id).certificate for issuer_id in engine.get_issuer_directory().names]
 
 
-def _create_signer(contents: CertificateTemplate, private: PrivateKey) -> CASigner:
-    key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key())
-    return CASigner(DistinguishedName(contents.subject), private, key_id)
+def _create_signer(contents: CertificateTemplate, key: SigningKey) -> CASigner:
+    key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
+    return CASigner(DistinguishedName(contents.subject), key, key_id)
 
 
 def _list_key_warnings(request: Request) -> list[str]:
-    is_existing = _get_key_source(request) == "existing"
-    unused = [name for name in ("key_type", "key_bits", "key_name") if is_existing and request.fields.get(name)]
-    return [f"{', '.join(unused)} had no effect, because an existing key was used"] if unused else []
+    return list_unused_key_warnings(request, _get_key_source(request))
 
 
 def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
@@ -105,25 +95,27 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
     approved, urls = await _check_names(engine, request, role), _resolve_root_urls(engine)
     contents, _ = await engine.system.run_blocking(build_ca_template, request, role, approved, urls)
-    private = await _generate_or_load_key(engine, request)
-    options, key_der = _parse_signing_options(request, private), keypair.encode_public_der(private.public_key())
+    key = await _generate_or_load_key(engine, request)
+    key_der = keypair.encode_public_der(key.public_key())
     contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
-    steps = _create_signer(contents, private).sign_certificate(
-        contents, generate_serial(engine.now()), key_der, options
+    signer = _create_signer(contents, key)
+    options = _parse_signing_options(request, signer)
+    issued = await engine.run_steps(
+        key, signer.sign_certificate(contents, generate_serial(engine.now()), key_der, options)
     )
-    issued = await engine.run_steps(private, steps)
     certificate = ParsedCertificate(issued.der)
     with engine.view.transaction() as tx:
-        key, _ = add_key(tx, private, request.get("key_name", ""))
-        issuer, _ = add_issuer(tx, certificate, name, _get_signature_algorithm_name(private, options))
+        key_id, _ = add_key(tx, key, request.get("key_name", ""))
+        issuer, _ = add_issuer(tx, certificate, name, signer.get_algorithm(options).name)
         put_certificate(tx, build_storage_entries(issued, issuer, extract_indexed_names(certificate)))
-        key_name = load_directory(tx, KEY_DIRECTORY).names[key]
+        key_name = load_directory(tx, KEY_DIRECTORY).names[key_id]
     await tx.commit()
-    await publish_missing_crls(engine)
+    warnings = await publish_missing_crls(engine, key_id)
     data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), output_format)
-    _add_private_key_if_exported(data, request, private, output_format)
-    data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
-    response = Response(data=data, warnings=[*list_ca_warnings(request, role, approved), *_list_key_warnings(request)])
+    _add_private_key_if_exported(data, request, key, output_format)
+    data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key_id, "key_name": key_name}
+    warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
+    response = Response(data=data, warnings=warnings)
     _add_root_warnings(response, contents, urls)
     return response
 
@@ -135,13 +127,11 @@ def _choose_issuer_name(engine: PKIEngine, request: Request) -> str:
     return "next" if is_rotation and not name and engine.get_issuer_directory().find("next") is None else name
 
 
-def _add_private_key_if_exported(
-    data: dict[str, Any], request: Request, private: keypair.PrivateKey, output_format: str
-) -> None:
+def _add_private_key_if_exported(data: dict[str, Any], request: Request, key: SigningKey, output_format: str) -> None:
     """Add the new private key to a response if the path exports it."""
-    if _get_key_source(request) == "exported":
-        block = keypair.encode_key_block(private, request.get("private_key_format"))
-        add_private_key(data, block, keypair.get_key_spec(private).type, output_format)
+    if _get_key_source(request) == "exported" and not isinstance(key, ExternalKey):
+        block = keypair.encode_key_block(key, request.get("private_key_format"))
+        add_private_key(data, block, keypair.get_key_type(key), output_format)
 
 
 def _add_root_warnings(response: Response, contents: CertificateTemplate, urls: CertificateURLs) -> None:
@@ -153,19 +143,10 @@ def _add_root_warnings(response: Response, contents: CertificateTemplate, urls: 
         response.warn(MISSING)
 
 
-def _parse_signing_options(request: Request, private: PrivateKey) -> RSASignatureOptions:
-    kind = keypair.get_key_spec(private)
+def _parse_signing_options(request: Request, signer: CASigner) -> RSASignatureOptions:
     return RSASignatureOptions(
-        keypair.validate_hash_bits(kind.type, request.get("signature_bits")), request.get("use_pss", False)
+        keypair.validate_hash_bits(signer.kind.type, request.get("signature_bits")), request.get("use_pss", False)
     )
-
-
-def _get_signature_algorithm_name(private: PrivateKey, options: RSASignatureOptions) -> str:
-    """Return the name of the root's signature algorithm, which its CRLs will also use."""
-    kind: KeySpec = keypair.get_key_spec(private)
-    if kind.type == "rsa":
-        return f"SHA{options.hash_bits or 256}WithRSA{'PSS' if options.use_pss else ''}"
-    return "Ed25519" if kind.type == "ed25519" else f"ECDSAWithSHA{min(max(kind.bits, 256), 512)}"
 
 
 async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
@@ -173,24 +154,20 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     output_format, role = check_format(request.get("format")), build_ca_role(request)
     approved = await _check_names(engine, request, role)
     contents = await engine.system.run_blocking(build_csr_template, request, role, approved)
-    private = await _generate_or_load_key(engine, request)
-    key_der = keypair.encode_public_der(private.public_key())
+    key = await _generate_or_load_key(engine, request)
+    key_der = keypair.encode_public_der(key.public_key())
     contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
-    csr = await engine.run(
-        private,
-        _create_signer(contents, private).sign_csr,
-        contents.extensions,
-        _parse_signing_options(request, private),
-    )
+    signer = _create_signer(contents, key)
+    csr = await engine.run_steps(key, signer.sign_csr(contents.extensions, _parse_signing_options(request, signer)))
     with engine.view.transaction() as tx:
-        key, _ = add_key(tx, private, request.get("key_name", ""))
+        key_id, _ = add_key(tx, key, request.get("key_name", ""))
     await tx.commit()
     text = encode_pem("CERTIFICATE REQUEST", csr)
     data: dict[str, Any] = {"certificate": text}
-    _add_private_key_if_exported(data, request, private, output_format)
+    _add_private_key_if_exported(data, request, key, output_format)
     csr_text = data.pop("certificate")
     response = Response(
-        data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key, **data}
+        data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key_id, **data}
     )
     response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
     if ExtensionOID.NAME_CONSTRAINTS in contents.extensions or request.get("max_path_length", -1) >= 0:
@@ -209,8 +186,9 @@ _NEW_KEY: Final[dict[str, Field]] = {
     **CA_FIELDS,
     **FORMAT_FIELDS,
     "exported": Text(
-        "`internal`, `exported` to return the private key once, or `existing` to use the key of `key_ref`.",
-        choices=("internal", "exported", "existing"),
+        "`internal`, `exported` to return the private key once, `existing` to use the key of `key_ref`, or `kms` to "
+        "use that of `external_key_ref`.",
+        choices=_KINDS,
     ),
     "key_ref": Text("The key that is used: `default`, its ID or its name.", default="default"),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),

@@ -97,7 +97,7 @@ class ParsedCertificate:
         return decode_key_algorithm(self.key_info)
 
     def public_key(self) -> PublicKey:
-        """Load the subject's key, which must be RSA, EC or Ed25519."""
+        """Load the subject's key, which must be RSA, EC, Ed25519 or ML-DSA."""
         return load_public_key(self.key_info)
 
     def as_responder(self) -> x509.Certificate:

@@ -1,7 +1,6 @@
 """CRL assembly from pre-encoded entries (RFC 5280, section 5). Pure.
 
-Everything except the entries and lengths is copied from an empty CRL that the library signs, so the encoding is the
-library's. The library alone would take 1.3 s for 100,000 entries.
+The library's builder would take 1.3 s for 100,000 entries, and needs the private key.
 """
 
 from collections.abc import Sequence
@@ -9,40 +8,24 @@ from typing import Final, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, utils
 
+from strongroom_node.engines.pki.batch import Steps
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions, select_algorithm
 from strongroom_node.engines.pki.x509.der import (
     SEQUENCE,
     encode_bit_string,
     encode_element,
+    encode_explicit,
+    encode_extension,
     encode_header,
     encode_integer,
     encode_time,
-    find_content_offset,
-    get_member,
-    replace_member,
 )
-from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions, build_signing_options, to_datetime
+from strongroom_node.engines.pki.x509.signer import CASigner
 
-ISSUER_FIELD: Final = 2
-"""Position of the issuer in a TBSCertList. The name is put there afterwards, because the library would re-encode it."""
+_VERSION_2: Final = encode_integer(1)
 _REASON: Final = bytes.fromhex("300c300a0603551d1504030a01")
 """The encoded reasonCode entry extension, without the reason itself, which is the last byte."""
-
-
-ALGORITHMS: Final = {
-    "SHA256WithRSA": (256, False),
-    "SHA384WithRSA": (384, False),
-    "SHA512WithRSA": (512, False),
-    "SHA256WithRSAPSS": (256, True),
-    "SHA384WithRSAPSS": (384, True),
-    "SHA512WithRSAPSS": (512, True),
-    "ECDSAWithSHA256": (256, False),
-    "ECDSAWithSHA384": (384, False),
-    "ECDSAWithSHA512": (512, False),
-    "Ed25519": (0, False),
-}
-"""Signature algorithms for CRLs and OCSP responses: the hash size in bits, and whether PSS is used."""
 
 
 class CRLFrame(NamedTuple):
@@ -67,18 +50,13 @@ def build_frame(
     base: int | None = None,
 ) -> CRLFrame:
     """Build the frame of a CRL. `times` is (thisUpdate, nextUpdate); `base` is a delta CRL's base CRL number."""
-    builder = (
-        x509.CertificateRevocationListBuilder(x509.Name([]), to_datetime(times[0]), to_datetime(times[1]))
-        .add_extension(signer.key_id, critical=False)
-        .add_extension(x509.CRLNumber(number), critical=False)
-    )
+    issuer, key_id = signer.encoded_issuer
+    algorithm = signer.get_algorithm(signature_options).identifier
+    extensions = key_id + encode_extension(x509.CRLNumber(number))
     if base is not None:
-        builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
-    options = build_signing_options(signer.private, signature_options)
-    template = builder.sign(signer.private, **options).tbs_certlist_bytes
-    signed = replace_member(template, ISSUER_FIELD, signer.name.public_bytes())
-    extensions = get_member(signed, 5)  # follows the version, algorithm, issuer and two times
-    return CRLFrame(signed[find_content_offset(signed) : -len(extensions)], extensions, get_member(signed, 1))
+        extensions += encode_extension(x509.DeltaCRLIndicator(base), critical=True)
+    before = _VERSION_2 + algorithm + issuer + encode_time(times[0]) + encode_time(times[1])
+    return CRLFrame(before, encode_explicit(0, encode_element(SEQUENCE, extensions)), algorithm)
 
 
 def encode_tbs_prefix(frame: CRLFrame, entries_bytes: int) -> bytes:
@@ -95,14 +73,14 @@ def encode_crl_envelope(frame: CRLFrame, entries_bytes: int, signature: bytes) -
 
 
 class IncrementalSigner:
-    """An incremental signature over a CRL. Ed25519 cannot sign a digest, so its input is buffered."""
+    """An incremental signature over a CRL. Ed25519 and ML-DSA cannot sign a digest, so their input is buffered."""
 
     def __init__(self, signer: CASigner, options: RSASignatureOptions) -> None:
         """Start with empty input."""
-        self._private = signer.private
-        self._options = build_signing_options(signer.private, options)
-        algorithm = self._options["algorithm"]
-        self._hash = hashes.Hash(algorithm) if algorithm else None
+        self._signer = signer
+        self._algorithm = select_algorithm(signer.kind, options, is_prehashed=True)
+        digest = self._algorithm.scheme.hash
+        self._hash = None if digest is None else hashes.Hash(digest)
         self._chunks: list[bytes] = []
 
     def update(self, chunk: bytes) -> None:
@@ -112,21 +90,18 @@ class IncrementalSigner:
         else:
             self._hash.update(chunk)
 
-    def sign(self) -> bytes:
+    def sign(self) -> Steps[bytes]:
         """Sign the accumulated input."""
-        private = self._private
-        if isinstance(private, ed25519.Ed25519PrivateKey) or self._hash is None:
-            return private.sign(b"".join(self._chunks))  # type: ignore[call-arg]  # only Ed25519 has no hash
-        digest, kind = self._hash.finalize(), utils.Prehashed(self._hash.algorithm)
-        if isinstance(private, ec.EllipticCurvePrivateKey):
-            return private.sign(digest, ec.ECDSA(kind))
-        return private.sign(digest, self._options.get("rsa_padding", padding.PKCS1v15()), kind)
+        data = b"".join(self._chunks) if self._hash is None else self._hash.finalize()
+        return self._signer.sign(data, self._algorithm)
 
 
-def build_crl(signer: CASigner, options: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]) -> bytes:
+def build_crl(
+    signer: CASigner, options: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]
+) -> Steps[bytes]:
     """Build and sign a small CRL in memory."""
     body = b"".join(entries)
     incremental_signer = IncrementalSigner(signer, options)
     incremental_signer.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
-    header, trailer = encode_crl_envelope(frame, len(body), incremental_signer.sign())
+    header, trailer = encode_crl_envelope(frame, len(body), (yield from incremental_signer.sign()))
     return header + body + trailer

@@ -62,12 +62,12 @@ def parse_csr(text: str) -> Steps[CSR]:
         _ = subject.attributes
         extensions = _parse_requested_extensions(attributes[0]) if attributes else {}
         names = decode_alternative_names(extensions)
-        yield
+        yield None
         public = load_public_key(key_info)
         kind = get_key_spec(public)
         if kind.type == "rsa":
             _check_exponent(cast("rsa.RSAPublicKey", public))
-        yield
+        yield None
         verify_signature(signed, public, allow_sha1=True)
     except der.DERInvalid as error:
         raise BadRequest(f"certificate request could not be parsed: {error}") from None

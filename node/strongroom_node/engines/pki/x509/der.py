@@ -60,6 +60,16 @@ def encode_element(tag: int, content: bytes) -> bytes:
     return encode_header(tag, len(content)) + content
 
 
+def encode_explicit(number: int, element: bytes) -> bytes:
+    """Wrap an element in the context-specific tag `[number]`."""
+    return encode_element(0xA0 | number, element)
+
+
+def encode_signed(body: bytes, algorithm: bytes, signature: bytes) -> bytes:
+    """Encode a certificate, a CSR, a CRL or a basic OCSP response from its three members."""
+    return encode_element(SEQUENCE, body + algorithm + encode_bit_string(signature))
+
+
 def encode_integer(number: int) -> bytes:
     """Encode an INTEGER."""
     return encode_element(INTEGER, number.to_bytes(number.bit_length() // 8 + 1, signed=True))

@@ -1,5 +1,6 @@
 """Private keys: their types, generation, parsing and encoding."""
 
+from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final, cast
 
@@ -10,14 +11,36 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from strongroom_node.sdk.crypto.certificates import UNREADABLE, Block, encode_pem
 from strongroom_node.sdk.crypto.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
+from strongroom_node.sdk.crypto.mldsa import (
+    PRIVATE_KEY_CLASSES,
+    PUBLIC_KEY_CLASSES,
+    MLDSAPrivateKey,
+    MLDSAPublicKey,
+    get_parameter_set,
+)
 from strongroom_node.sdk.errors import BadRequest
 
-PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
-PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | MLDSAPrivateKey
+PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey | MLDSAPublicKey
+
+
+@dataclass(frozen=True, slots=True)
+class ExternalKey:
+    """A CA key in an HSM or KMS: its reference (`CONFIG:KEY`), and the public key that its signatures must match."""
+
+    reference: str
+    public: PublicKey
+
+    def public_key(self) -> PublicKey:
+        """Return the public key, as a private key does."""
+        return self.public
+
+
+SigningKey = PrivateKey | ExternalKey
 
 
 class KeySpec(msgspec.Struct, frozen=True):
-    """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
+    """A key type (`rsa`, `ec`, `ed25519` or `mldsa`) and its size in bits, or for ML-DSA its parameter set."""
 
     type: str
     bits: int
@@ -37,12 +60,14 @@ HASHES: Final[dict[int, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
     384: hashes.SHA384(),
     512: hashes.SHA512(),
 }
-_CLASSES: Final = {
+_CLASSES: Final[dict[str, tuple[type, ...]]] = {
     "rsa": (rsa.RSAPrivateKey, rsa.RSAPublicKey),
     "ec": (ec.EllipticCurvePrivateKey, ec.EllipticCurvePublicKey),
     "ed25519": (ed25519.Ed25519PrivateKey, ed25519.Ed25519PublicKey),
+    "mldsa": (*PRIVATE_KEY_CLASSES.values(), *PUBLIC_KEY_CLASSES.values()),
 }
-_BITS_DEFAULT: Final = {"rsa": 2048, "ec": 256}
+_BITS_DEFAULT: Final = {"rsa": 2048, "ec": 256, "mldsa": 44}
+_SIZES: Final = {"rsa": RSA_BITS, "ec": tuple(CURVES), "mldsa": tuple(PRIVATE_KEY_CLASSES)}
 _UNCOMPRESSED: Final = b"\x04"
 """The first byte of an uncompressed point (SEC 1, section 2.3.3)."""
 _LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
@@ -61,14 +86,14 @@ def parse_key_spec(name: str, bits: int) -> KeySpec:
     bits = bits or _BITS_DEFAULT[name]
     if name == "rsa" and bits < RSA_BITS_MIN:
         raise BadRequest(f"RSA keys < {RSA_BITS_MIN} bits are unsafe and not supported: got {bits}")
-    if bits not in (RSA_BITS if name == "rsa" else CURVES):
-        raise BadRequest(f"unsupported bit length for {name.upper()} key: {bits}")
+    if bits not in _SIZES[name]:
+        raise BadRequest(f"unsupported bit length for {'ML-DSA' if name == 'mldsa' else name.upper()} key: {bits}")
     return KeySpec(name, bits)
 
 
 def validate_hash_bits(kind: str, bits: int) -> int:
     """Validate the hash size for RSA signatures. Other key types determine their own hash. Raises BadRequest."""
-    if kind in {"any", "ed25519"}:
+    if kind in {"any", "ed25519", "mldsa"}:
         return 0
     if kind == "ec":
         return bits
@@ -79,13 +104,15 @@ def validate_hash_bits(kind: str, bits: int) -> int:
 
 def generate_key(kind: KeySpec) -> PrivateKey:
     """Generate a private key. RSA takes 70 ms or more."""
+    if kind.type == "ec":
+        return ec.generate_private_key(CURVES[kind.bits])
     if kind.type == "rsa":
         return rsa.generate_private_key(65537, kind.bits)
-    return ec.generate_private_key(CURVES[kind.bits]) if kind.type == "ec" else ed25519.Ed25519PrivateKey.generate()
+    return PRIVATE_KEY_CLASSES[kind.bits].generate() if kind.type == "mldsa" else ed25519.Ed25519PrivateKey.generate()
 
 
 def get_key_type(key: object) -> str:
-    """Return `rsa`, `ec` or `ed25519` for a key, or "" for any other type."""
+    """Return `rsa`, `ec`, `ed25519` or `mldsa` for a key of the library, or "" for any other."""
     return _classify_key_class(type(key))  # type: ignore[arg-type]  # a class can be hashed
 
 
@@ -102,7 +129,9 @@ def get_key_spec(key: Any) -> KeySpec:
         return kind
     if key_type in {"rsa", "ed25519"}:
         return KeySpec(key_type, key.key_size if key_type == "rsa" else 0)
-    raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve or ed25519")
+    if key_type == "mldsa":
+        return KeySpec(key_type, get_parameter_set(key if isinstance(key, MLDSAPublicKey) else key.public_key()))
+    raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve, ed25519 or mldsa")
 
 
 def encode_private_der(key: PrivateKey) -> bytes:
@@ -144,14 +173,20 @@ def load_private(der: bytes) -> PrivateKey:
     return cast("PrivateKey", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
+def load_public(der: bytes) -> PublicKey:
+    """Load a trusted, stored SubjectPublicKeyInfo."""
+    return cast("PublicKey", serialization.load_der_public_key(der))
+
+
 def parse_private_key(block: Block) -> PrivateKey:
     """Parse a request's private key and check its type and size, without validating it. Raises BadRequest."""
     try:
         key = load_private_key(block.der)
     except UNREADABLE:
         raise BadRequest(
-            "the private key cannot be read; it must be an RSA, EC or Ed25519 key of at most "
-            f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password"
+            "the private key cannot be read; it must be an RSA, EC, Ed25519 or ML-DSA key of at most "
+            f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password. "
+            "An ML-DSA key must include its seed"
         ) from None
     kind = get_key_spec(key)
     if kind.type == "rsa":
@@ -174,6 +209,15 @@ def parse_ca_key(block: Block) -> PrivateKey:
     key = parse_private_key(block)
     validate_private(key)
     return key
+
+
+def pin_external_key(reference: str, public: object) -> ExternalKey:
+    """Check that an external key has the type and size of a CA key, and return it. Raises BadRequest."""
+    if public is None:
+        raise BadRequest(f"the external key {reference} is symmetric; a CA needs a key that signs")
+    kind = get_key_spec(public)
+    parse_key_spec(kind.type, kind.bits)
+    return ExternalKey(reference, cast("PublicKey", public))
 
 
 def encode_key_block(key: PrivateKey, form: str) -> Block:

@@ -1,30 +1,29 @@
-"""CA signatures, and certificate assembly from encoded parts. Pure, but RSA signatures take milliseconds.
+"""CA signatures, and certificate assembly from encoded parts. Pure, but RSA and ML-DSA take milliseconds.
 
-The library encodes names, extensions, keys and algorithms. Its certificate builder is not used, because it would parse
-each of them again, which costs more than the signature.
+The library encodes names, extensions and keys. Its builders are not used: they need the private key, which may be
+external, and they parse each part again, which costs more than the signature.
 """
 
 import hashlib
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding
-from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtensionOID
 
-from strongroom_node.engines.pki.batch import Steps
+from strongroom_node.engines.pki.batch import SignatureRequest, Steps
 from strongroom_node.engines.pki.x509 import der
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions, SignatureAlgorithm, select_algorithm
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import ATTRIBUTES_TAG, EXTENSION_REQUEST
 from strongroom_node.engines.pki.x509.keypair import (
-    HASHES,
-    PrivateKey,
+    ExternalKey,
+    SigningKey,
     encode_public_der,
+    get_key_spec,
     get_key_type,
-    validate_hash_bits,
 )
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.template import CertificateTemplate, Extensions
@@ -33,14 +32,7 @@ _VERSION_3: Final = bytes.fromhex("a003020102")
 _EXTENSIONS: Final = 0xA3
 _SUBJECT_KEY_ID_PREFIX: Final = bytes.fromhex("301d0603551d0e04160414")
 """The encoded subjectKeyIdentifier extension, without its 20-byte value (RFC 5280, section 4.2.1.2)."""
-_EMPTY_NAME: Final = x509.Name([])
-
-
-class RSASignatureOptions(msgspec.Struct, frozen=True):
-    """The signature options for an RSA key. Other key types have none."""
-
-    hash_bits: int = 256
-    use_pss: bool = False
+_SLOW_KEY_TYPES: Final = frozenset({"rsa", "mldsa"})
 
 
 class IssuedCertificate(msgspec.Struct, frozen=True):
@@ -59,13 +51,15 @@ def to_issued_certificate(certificate: ParsedCertificate) -> IssuedCertificate:
 
 
 class CASigner:
-    """A signing CA: its subject, private key and authority key identifier. Cached between requests."""
+    """A signing CA: its subject, key and authority key identifier. Cached between requests."""
 
-    def __init__(self, name: DistinguishedName, private: PrivateKey, key_id: x509.AuthorityKeyIdentifier) -> None:
+    def __init__(self, name: DistinguishedName, key: SigningKey, key_id: x509.AuthorityKeyIdentifier) -> None:
         self.name = name
-        self.private = private
+        self.key = key
+        self.kind = get_key_spec(key.public_key())
+        self.is_external = isinstance(key, ExternalKey)
         self.key_id = key_id
-        self._algorithms: dict[RSASignatureOptions, tuple[bytes, tuple[Any, ...]]] = {}
+        self._algorithms: dict[RSASignatureOptions, SignatureAlgorithm] = {}
 
     @cached_property
     def encoded_issuer(self) -> tuple[bytes, bytes]:
@@ -76,7 +70,7 @@ class CASigner:
         self, contents: CertificateTemplate, serial: int, key: bytes, options: RSASignatureOptions
     ) -> Steps[IssuedCertificate]:
         """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
-        algorithm, _ = self._resolve_algorithm(options)
+        algorithm = self.get_algorithm(options)
         issuer, key_id = self.encoded_issuer
         subject_key_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
@@ -89,7 +83,7 @@ class CASigner:
         fields = (
             _VERSION_3,
             der.encode_integer(serial),
-            algorithm,
+            algorithm.identifier,
             issuer,
             der.encode_element(
                 der.SEQUENCE, der.encode_time(contents.not_before) + der.encode_time(contents.not_after)
@@ -99,65 +93,40 @@ class CASigner:
             der.encode_element(_EXTENSIONS, der.encode_element(der.SEQUENCE, extensions)),
         )
         body = der.encode_element(der.SEQUENCE, b"".join(fields))
-        yield
-        signature = self.sign(body, options)
-        yield
-        return IssuedCertificate(
-            der.encode_element(der.SEQUENCE, body + algorithm + der.encode_bit_string(signature)),
-            serial,
-            contents.not_after,
-        )
+        signature = yield from self.sign(body, algorithm)
+        yield None
+        return IssuedCertificate(der.encode_signed(body, algorithm.identifier, signature), serial, contents.not_after)
 
-    def sign_csr(self, extensions: Extensions, options: RSASignatureOptions) -> bytes:
+    def sign_csr(self, extensions: Extensions, options: RSASignatureOptions) -> Steps[bytes]:
         """Create a CSR (RFC 2986, section 4) for the signer's own name and key."""
         attributes = b""
         if extensions:
             value = der.encode_element(der.SET, der.encode_element(der.SEQUENCE, b"".join(extensions.values())))
             attributes = der.encode_element(der.SEQUENCE, der.encode_oid(EXTENSION_REQUEST) + value)
-        key = encode_public_der(self.private.public_key())
+        key = encode_public_der(self.key.public_key())
         fields = (der.encode_integer(0), self.name.public_bytes(), key, der.encode_element(ATTRIBUTES_TAG, attributes))
-        body = der.encode_element(der.SEQUENCE, b"".join(fields))
-        return der.encode_element(
-            der.SEQUENCE, body + self._resolve_algorithm(options)[0] + der.encode_bit_string(self.sign(body, options))
-        )
+        return self.sign_structure(der.encode_element(der.SEQUENCE, b"".join(fields)), options)
 
-    def sign(self, body: bytes, options: RSASignatureOptions) -> bytes:
-        """Sign the encoded body of a certificate, CSR or CRL."""
-        return self.private.sign(body, *self._resolve_algorithm(options)[1])
+    def sign_structure(self, body: bytes, options: RSASignatureOptions) -> Steps[bytes]:
+        """Return the encoded body of a CSR or an OCSP response, followed by its algorithm and signature."""
+        algorithm = self.get_algorithm(options)
+        return der.encode_signed(body, algorithm.identifier, (yield from self.sign(body, algorithm)))
 
-    def _resolve_algorithm(self, signature_options: RSASignatureOptions) -> tuple[bytes, tuple[Any, ...]]:
-        """Return the DER algorithm identifier and the arguments for `sign`. The first call signs a dummy CSR."""
-        cached = self._algorithms.get(signature_options)
-        if cached is None:
-            options = build_signing_options(self.private, signature_options)
-            dummy_csr = x509.CertificateSigningRequestBuilder(_EMPTY_NAME).sign(self.private, **options)
-            algorithm = der.get_member(dummy_csr.public_bytes(Encoding.DER), 1)
-            cached = self._algorithms[signature_options] = algorithm, _build_sign_arguments(self.private, options)
-        return cached
+    def sign(self, data: bytes, algorithm: SignatureAlgorithm) -> Steps[bytes]:
+        """Sign in a step of its own, or request the signature of an external key."""
+        key = self.key
+        if isinstance(key, ExternalKey):
+            signature: bytes = yield SignatureRequest(data, algorithm.scheme)
+            return signature
+        yield None
+        return key.sign(data, *algorithm.arguments)
 
-
-def build_signing_options(key: PrivateKey, options: RSASignatureOptions) -> dict[str, Any]:
-    """Return the signing arguments for the library's builders. Raise BadRequest for an unsupported hash."""
-    if isinstance(key, ed25519.Ed25519PrivateKey):
-        return {"algorithm": None}
-    if isinstance(key, ec.EllipticCurvePrivateKey):
-        return {"algorithm": HASHES[min(max(key.key_size, 256), 512)]}
-    hash_algorithm = HASHES[validate_hash_bits("rsa", options.hash_bits)]
-    if not options.use_pss:
-        return {"algorithm": hash_algorithm}
-    return {
-        "algorithm": hash_algorithm,
-        "rsa_padding": padding.PSS(padding.MGF1(hash_algorithm), padding.PSS.DIGEST_LENGTH),
-    }
-
-
-def _build_sign_arguments(key: PrivateKey, options: dict[str, Any]) -> tuple[Any, ...]:
-    """Convert the result of `build_signing_options` to the arguments of the key's own `sign` method."""
-    if isinstance(key, ed25519.Ed25519PrivateKey):
-        return ()
-    if isinstance(key, ec.EllipticCurvePrivateKey):
-        return (ec.ECDSA(options["algorithm"]),)
-    return options.get("rsa_padding", padding.PKCS1v15()), options["algorithm"]
+    def get_algorithm(self, options: RSASignatureOptions) -> SignatureAlgorithm:
+        """Return the algorithm that the key signs messages with. Raise BadRequest for an unsupported hash."""
+        algorithm = self._algorithms.get(options)
+        if algorithm is None:
+            algorithm = self._algorithms[options] = select_algorithm(self.kind, options)
+        return algorithm
 
 
 def to_datetime(seconds: int) -> datetime:
@@ -166,5 +135,5 @@ def to_datetime(seconds: int) -> datetime:
 
 
 def is_slow_key(key: object) -> bool:
-    """Return whether the key is RSA, which is generated and used in a thread."""
-    return get_key_type(key) == "rsa"
+    """Return whether the key is RSA or ML-DSA, whose signatures take a millisecond or more and need a thread."""
+    return get_key_type(key) in _SLOW_KEY_TYPES

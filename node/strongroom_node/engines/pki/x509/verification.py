@@ -11,13 +11,15 @@ from cryptography.x509.oid import PublicKeyAlgorithmOID
 from cryptography.x509.oid import SignatureAlgorithmOID as Signature
 
 from strongroom_node.engines.pki.x509 import der
-from strongroom_node.engines.pki.x509.keypair import PublicKey, get_key_type
+from strongroom_node.engines.pki.x509.algorithms import MLDSA_OIDS
+from strongroom_node.engines.pki.x509.keypair import PublicKey, get_key_spec, get_key_type
 
 _KEY_ALGORITHMS: Final = (
     PublicKeyAlgorithmOID.EC_PUBLIC_KEY,
     PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5,
     PublicKeyAlgorithmOID.RSASSA_PSS,
     PublicKeyAlgorithmOID.ED25519,
+    *MLDSA_OIDS.values(),
 )
 """Checked before a key is loaded, because loading a Diffie-Hellman key can take seconds."""
 
@@ -85,10 +87,10 @@ def decode_key_algorithm(key_info: der.Element) -> x509.ObjectIdentifier:
 
 
 def load_public_key(key_info: der.Element) -> PublicKey:
-    """Load an RSA, EC or Ed25519 key from an untrusted SubjectPublicKeyInfo. Raises DERInvalid."""
+    """Load an RSA, EC, Ed25519 or ML-DSA key from an untrusted SubjectPublicKeyInfo. Raises DERInvalid."""
     algorithm = decode_key_algorithm(key_info)
     if algorithm not in _KEY_ALGORITHMS:
-        raise der.DERInvalid(f"unknown key type {algorithm.dotted_string}: keys are RSA, EC or Ed25519")
+        raise der.DERInvalid(f"unknown key type {algorithm.dotted_string}: keys are RSA, EC, Ed25519 or ML-DSA")
     try:
         return cast("PublicKey", load_der_public_key(key_info.der))
     except (ValueError, UnsupportedAlgorithm):
@@ -103,12 +105,16 @@ def verify_signature(signed: SignedData, key: PublicKey, *, allow_sha1: bool = F
     key_type, digest, arguments = _select_scheme(signed.algorithm)
     if digest is _SHA1 and not allow_sha1:
         raise SignatureInvalid("SHA-1 is not accepted in the signature of a certificate")
-    if key_type != get_key_type(key):
+    if key_type != get_key_type(key) or (key_type == "mldsa" and not _is_same_parameter_set(signed.algorithm, key)):
         raise SignatureInvalid("the signature algorithm does not match the key")
     try:
         key.verify(signed.signature, signed.body.der, *arguments)
     except (InvalidSignature, UnsupportedAlgorithm, ValueError):
         raise SignatureInvalid("the signature does not match the key") from None
+
+
+def _is_same_parameter_set(algorithm: der.Element, key: PublicKey) -> bool:
+    return _decode_algorithm(algorithm)[0] == MLDSA_OIDS[get_key_spec(key).bits]
 
 
 def _decode_algorithm(identifier: der.Element) -> tuple[x509.ObjectIdentifier, list[der.Element]]:
@@ -124,6 +130,8 @@ def _select_scheme(algorithm: der.Element) -> tuple[str, hashes.HashAlgorithm | 
         return key_type, digest, (padding.PKCS1v15(), digest) if key_type == "rsa" else (ec.ECDSA(digest),)
     if oid == Signature.ED25519:
         return "ed25519", None, ()
+    if oid in MLDSA_OIDS.values():
+        return "mldsa", None, ()
     if oid == Signature.RSASSA_PSS and parameters:
         digest, mask_digest = _decode_pss_hashes(parameters[0])
         return "rsa", digest, (padding.PSS(padding.MGF1(mask_digest), padding.PSS.AUTO), digest)

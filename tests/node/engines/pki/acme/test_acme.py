@@ -621,11 +621,9 @@ async def test_renewal_window_starts_at_two_thirds_of_the_lifetime_or_at_revocat
 async def test_certificate_without_an_authority_key_id_has_no_renewal_info(acme):
     """Such a certificate is stored if it was signed externally with the same key and then revoked here."""
     signer, now = resolve_signing_issuer(acme.engine, "default").signer, datetime.fromtimestamp(acme.engine.now(), UTC)
-    public, not_after = signer.private.public_key(), now + timedelta(1)
+    public, not_after = signer.key.public_key(), now + timedelta(1)
     issuer = x509.Name.from_bytes(signer.name.public_bytes())
-    certificate = x509.CertificateBuilder(issuer, x509.Name([]), public, 8, now, not_after).sign(
-        signer.private, SHA256()
-    )
+    certificate = x509.CertificateBuilder(issuer, x509.Name([]), public, 8, now, not_after).sign(signer.key, SHA256())
     await acme.request("update", "revoke", {"certificate": certificate.public_bytes(Encoding.PEM).decode()})
     assert (await acme.request("read", f"acme/renewal-info/AAAA.{b64(bytes((8,)))}")).raw.status == 404
 

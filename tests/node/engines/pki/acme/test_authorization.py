@@ -1,14 +1,18 @@
 """An ACME account reaches only its own resources, and only while they and the account are valid."""
 
 import json
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from joserfc.jwk import ECKey
 from support.fakes.acme import Client, b64, jws, make_csr
+from support.fakes.hsm import FakeHSM
+from support.harness.node import running_node
 
 from strongroom_node.engines.pki.acme import orders
 from strongroom_node.engines.pki.acme.records import AUTHORIZATIONS
@@ -102,6 +106,44 @@ async def test_account_revoked_during_the_signing_gets_no_certificate(authority,
 
     monkeypatch.setattr(authority.engine, "run_steps", revoke_account)
     assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "unauthorized"
+
+
+async def test_authorization_deactivated_during_the_signing_gets_no_certificate(authority, client, monkeypatch):
+    order = await create_ready_order(client)
+    run_steps = authority.engine.run_steps
+
+    async def deactivate(*arguments):
+        client.nonce = ""
+        await client.post(order["authorizations"][0], {"status": "deactivated"})
+        return await run_steps(*arguments)
+
+    monkeypatch.setattr(authority.engine, "run_steps", deactivate)
+    assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "orderNotReady"
+
+
+async def test_order_stays_ready_while_the_external_key_cannot_sign(monkeypatch):
+    hsm = FakeHSM.install(monkeypatch)
+    async with running_node() as node:
+        headers = ["Link", "Location", "Replay-Nonce"]
+        await node.request("update", "sys/mounts/pki", type="pki", config={"allowed_response_headers": headers})
+        reference = await hsm.register(node, "ca", ec.generate_private_key(ec.SECP256R1()), ["pki"])
+        mount = SimpleNamespace(
+            engine=node.core.components.router.get_route(node.core.components.mounts.get("pki/")).engine,
+            request=lambda operation, path, fields=(): node.request(operation, f"pki/{path}", "root", fields),
+        )
+        await mount.request("update", "root/generate/kms", {"common_name": "Root", "external_key_ref": reference})
+        await mount.request("update", "config/cluster", {"path": BASE})
+        await mount.request("update", "config/acme", {"enabled": True})
+        client = await register(mount)
+        order = await create_ready_order(client)
+
+        hsm.is_down = True
+        status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
+        assert (status, problem["detail"]) == (500, "the external key hsm:ca did not sign")
+
+        hsm.is_down = False
+        node.time += 60
+        assert (await client.post(order["finalize"], {"csr": make_csr(["a.test"])}))[1]["status"] == "valid"
 
 
 @pytest.mark.parametrize("fault", ["account", "url", "old key", "signature", "key in use"])

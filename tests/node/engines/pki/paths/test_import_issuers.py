@@ -106,7 +106,7 @@ async def test_an_invalid_key_is_not_imported(pki, path):
     for text, reason in (
         (encode_pem("RSA PRIVATE KEY", keys.composite_key()), "the private key is invalid"),
         (keys.forged_key(keys.rsa_key().public_key()), "the private key is invalid"),
-        (encode_pem("PRIVATE KEY", keys.DH_PRIVATE), "must be an RSA, EC or Ed25519 key"),
+        (encode_pem("PRIVATE KEY", keys.DH_PRIVATE), "must be an RSA, EC, Ed25519 or ML-DSA key"),
     ):
         with pytest.raises(BadRequest, match=reason):
             await import_bundle(pki, text, path=path)

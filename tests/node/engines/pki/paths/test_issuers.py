@@ -158,7 +158,7 @@ async def test_invalid_issuer_root_and_role_settings_are_rejected(authority):
         ("issuer/default", {"manual_chain": ["default", "default"]}, "without duplicates"),
         ("issuer/default", {"manual_chain": ["none"]}, "unable to find"),
         ("root/generate/internal", {"common_name": "R", "key_type": "any"}, "unknown key type any"),
-        ("root/generate/kms", {"common_name": "R"}, "KMS"),
+        ("root/generate/kms", {"common_name": "R"}, "external_key_ref"),
         ("intermediate/generate/internal", {"serial_number": "\x86", **EC}, "cannot be encoded"),
         ("roles/r", {"ttl": 9, "max_ttl": 8}, "must be less"),
         ("roles/r", {"not_after_bound": "sometimes"}, "cannot parse"),

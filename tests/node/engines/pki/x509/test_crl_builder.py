@@ -5,15 +5,17 @@ import subprocess
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
+from cryptography.hazmat.primitives.hashes import SHA256
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from strongroom_node.engines.pki.batch import run_unbatched
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.crl_builder import build_crl, build_frame, encode_entry
 from strongroom_node.engines.pki.x509.der import encode_extension
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
-from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
+from strongroom_node.engines.pki.x509.signer import CASigner, to_datetime
 from strongroom_node.engines.pki.x509.template import CertificateTemplate
 from strongroom_node.sdk.crypto.certificates import encode_pem
 
@@ -25,6 +27,7 @@ KEYS = {
     "p256": (ec.generate_private_key(ec.SECP256R1()), RSASignatureOptions()),
     "p521": (ec.generate_private_key(ec.SECP521R1()), RSASignatureOptions()),
     "ed25519": (ed25519.Ed25519PrivateKey.generate(), RSASignatureOptions()),
+    "mldsa": (mldsa.MLDSA44PrivateKey.generate(), RSASignatureOptions()),
     "rsa": (RSA, RSASignatureOptions(384)),
     "pss": (RSA, RSASignatureOptions(256, use_pss=True)),
 }
@@ -35,7 +38,7 @@ def make_crl(kind, entries, base=None):
     private, options = KEYS[kind]
     signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     frame = build_frame(signer, options, 7, (NOW, NOW + 3600), base)
-    return build_crl(signer, options, frame, [encode_entry(*entry) for entry in entries])
+    return run_unbatched(build_crl(signer, options, frame, [encode_entry(*entry) for entry in entries]))
 
 
 REVOKED = st.tuples(st.integers(1, 2**159 - 1), st.integers(0, 2**32), st.sampled_from([0, 1, 3, 4, 5]))
@@ -53,6 +56,19 @@ def test_crl_entries_round_trip(kind, entries):
         reasons = [extension.value.reason for extension in entry.extensions]
         assert len(reasons) == (1 if {serial: reason for serial, _, reason in entries}[entry.serial_number] else 0)
     assert crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 7
+
+
+@pytest.mark.parametrize("kind", ["p256", "ed25519"])
+def test_tbs_cert_list_equals_that_of_the_cryptography_builder(kind):
+    private = KEYS[kind][0]
+    builder = (
+        x509.CertificateRevocationListBuilder(NAME, to_datetime(NOW), to_datetime(NOW + 3600))
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()), critical=False)
+        .add_extension(x509.CRLNumber(7), critical=False)
+        .add_extension(x509.DeltaCRLIndicator(6), critical=True)
+    )
+    expected = builder.sign(private, SHA256() if kind == "p256" else None)
+    assert x509.load_der_x509_crl(make_crl(kind, [], base=6)).tbs_certlist_bytes == expected.tbs_certlist_bytes
 
 
 def test_delta_crl_has_a_critical_base_indicator():

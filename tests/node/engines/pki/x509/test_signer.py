@@ -2,13 +2,14 @@
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA3_256, SHA256, SHA384, SHA512
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.records import CertificateURLs, Role
+from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import parse_csr
 from strongroom_node.engines.pki.x509.der import OCTET_STRING, SEQUENCE, encode_element, encode_extension, get_member
@@ -22,8 +23,6 @@ from strongroom_node.engines.pki.x509.keypair import (
 )
 from strongroom_node.engines.pki.x509.signer import (
     CASigner,
-    RSASignatureOptions,
-    build_signing_options,
     to_datetime,
     to_issued_certificate,
 )
@@ -36,8 +35,17 @@ KEYS = {
     "p256": (ec.generate_private_key(ec.SECP256R1()), RSASignatureOptions()),
     "p521": (ec.generate_private_key(ec.SECP521R1()), RSASignatureOptions()),
     "ed25519": (ed25519.Ed25519PrivateKey.generate(), RSASignatureOptions()),
+    "mldsa": (mldsa.MLDSA65PrivateKey.generate(), RSASignatureOptions()),
     "rsa": (RSA, RSASignatureOptions(384)),
     "pss": (RSA, RSASignatureOptions(512, use_pss=True)),
+}
+BUILDER_OPTIONS = {
+    "p256": {"algorithm": SHA256()},
+    "p521": {"algorithm": SHA512()},
+    "ed25519": {"algorithm": None},
+    "mldsa": {"algorithm": None},
+    "rsa": {"algorithm": SHA384()},
+    "pss": {"algorithm": SHA512(), "rsa_padding": padding.PSS(padding.MGF1(SHA512()), padding.PSS.DIGEST_LENGTH)},
 }
 ISSUER = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Issuer")])
 TIMES = st.integers(-631_152_000, 253_402_300_799)
@@ -72,7 +80,7 @@ def test_tbs_certificate_equals_that_of_the_cryptography_builder(kind, subject_k
     subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public)
     for extension, critical in (*extensions, (subject_key_id, False), (signer.key_id, False)):
         builder = builder.add_extension(extension, critical)
-    expected = builder.sign(private, **build_signing_options(private, options))
+    expected = builder.sign(private, **BUILDER_OPTIONS[kind])
     certificate = x509.load_der_x509_certificate(issued.der)
     assert certificate.tbs_certificate_bytes == expected.tbs_certificate_bytes
     assert certificate.signature_algorithm_parameters.__class__ is expected.signature_algorithm_parameters.__class__

@@ -116,7 +116,10 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
         CRLHead(number=max(highest, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
         listed,
     )
-    if find_revocation_signer(engine, ca_id) is not None:
+    revocation_signer = find_revocation_signer(engine, ca_id)
+    if revocation_signer is not None and revocation_signer.signer.is_external:  # the conversion is offline
+        mount.report_change("crl", "a CA has no CRL until its external key has signed one, a minute after the start")
+    elif revocation_signer is not None:
         mount.conversion.run(publish_crl(engine, ca_id))
     elif complete:
         mount.omit("crl", "an old CRL cannot be stored, and no issuer of its CA may sign another", complete.record)

@@ -22,15 +22,22 @@ from strongroom_node.engines.pki.engine import (
 from strongroom_node.engines.pki.issuer_store import (
     add_issuer,
     add_key,
+    build_key_record,
     check_name,
     has_crl_sign,
     put_issuer,
     update_chains,
 )
-from strongroom_node.engines.pki.records import CAKey, Issuer, NameDirectory
+from strongroom_node.engines.pki.records import Issuer, NameDirectory
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
-from strongroom_node.engines.pki.x509.keypair import PrivateKey, encode_private_der, encode_public_der, parse_ca_key
-from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
+from strongroom_node.engines.pki.x509.keypair import (
+    ExternalKey,
+    PrivateKey,
+    encode_public_der,
+    parse_ca_key,
+    pin_external_key,
+)
+from strongroom_node.sdk.crypto.certificates import load_public_key, parse_pem_blocks
 from strongroom_node.takeover.context import SourceMount
 from strongroom_node.takeover.converters.engines.pki.config import read_urls
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -55,6 +62,9 @@ _ALGORITHMS: Final = {
     14: "SHA384WithRSAPSS",
     15: "SHA512WithRSAPSS",
     16: "Ed25519",
+    17: "MLDSA44",
+    18: "MLDSA65",
+    19: "MLDSA87",
 }
 """By the number of Go's `x509.SignatureAlgorithm`."""
 
@@ -98,7 +108,7 @@ def _convert_directory(
 
 
 def _parse_key(text: str) -> PrivateKey:
-    with omit_on_error("it is an external key, or its type or size is not supported"):
+    with omit_on_error("it is a managed key, or its type or size is not supported"):
         (block,) = parse_pem_blocks(text)
         return parse_ca_key(block)
 
@@ -112,10 +122,15 @@ def _parse_certificate(text: str) -> ParsedCertificate:
 
 
 def _convert_key(item: Item, key_id: str, fields: JSONFields) -> None:
-    fields.ignore("private_key_type", "public_key")
-    private = _parse_key(fields.text("private_key"))
-    key = CAKey(private=encode_private_der(private), public=encode_public_der(private.public_key()))
-    item.tx.put(KEYS + key_id, records.encode(key))
+    fields.ignore("private_key_type", "public_key", "external_key_type")
+    is_external = fields.text("external_key_ref")
+    key = _parse_external_key(fields) if is_external else _parse_key(fields.text("private_key"))
+    item.tx.put(KEYS + key_id, records.encode(build_key_record(key)))
+
+
+def _parse_external_key(fields: JSONFields) -> ExternalKey:
+    with omit_on_error("the type or size of the external key is not supported"):
+        return pin_external_key(fields.text("external_key_ref").strip(), load_public_key(fields.text("public_key")))
 
 
 def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: str, fields: JSONFields) -> None:
