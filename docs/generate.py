@@ -53,6 +53,7 @@ TYPES: Mapping[Reader, str] = {
     values.read_integer: "integer",
     schema.SCALARS["log_format"][1]: "`standard` or `json`",
     schema.SCALARS["log_level"][1]: "`trace`, `debug`, `info`, `warn` or `error`",
+    schema.SCALARS["pkcs11_libraries"][1]: "block",
     schema.SCALARS["workers"][1]: f"`auto`, or 0 to {schema.WORKERS_MAX}",
     telemetry._parse_period: "duration or `none`",
 }
