@@ -16,6 +16,7 @@ PROGRAMS = {
     "import": "benchmarks.macro.vault_import",
     "instructions": "benchmarks.macro.instructions",
     "micro": "benchmarks.micro.run",
+    "inline-auth": "benchmarks.macro.inline_auth",
     "plugins": "benchmarks.macro.plugins",
     "profile": "benchmarks.macro.profile",
     "replication": "benchmarks.macro.replication",

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Self
 
+from strongroom_client.auth.inline import InlineLogin
 from strongroom_client.auth.method import LoginMethod
 from strongroom_client.auth.methods import token
 from strongroom_client.common.backoff import REQUEST_BACKOFF
@@ -41,7 +42,8 @@ class Client(Session):
 
     `address` is one address, several nodes of a cluster, or complete Settings. Without Settings, whatever is not
     passed comes from Vault's environment variables, including `VAULT_TOKEN` if there is no `login`. `poll_seconds` is
-    the interval of `watch` where the server cannot report changes.
+    the interval of `watch` where the server cannot report changes. With `inline`, each request carries the login and
+    no token is stored; `lease` and `watch` are then unavailable.
     """
 
     def __init__(
@@ -49,6 +51,7 @@ class Client(Session):
         address: str | Sequence[str] | Settings = "",
         *,
         login: LoginMethod | None = None,
+        inline: bool = False,
         namespace: str = "",
         ca_cert: str | os.PathLike[str] = "",
         client_cert: str | os.PathLike[str] = "",
@@ -78,7 +81,8 @@ class Client(Session):
             retries_max=settings.retries_max if retries is None else retries,
         )
         super().__init__(settings, clock=clock, addresses=addresses)
-        self._renewer = None if login is None else TokenRenewer(self, login)
+        self.build_inline_headers = InlineLogin(login, settings.namespace).build_headers if inline else None
+        self._renewer = None if login is None or inline else TokenRenewer(self, login)
         self._poll_seconds = poll_seconds
         self._watcher: Watcher | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -185,6 +189,8 @@ class Client(Session):
                         yield secret
 
     def _get_watcher(self) -> Watcher:
+        if self.build_inline_headers is not None:
+            raise SettingsInvalid("leases and watches need a token, so they are unavailable with inline=True")
         if self._watcher is None:
             raise RuntimeError(_NOT_OPEN)
         return self._watcher

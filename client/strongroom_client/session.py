@@ -67,6 +67,8 @@ class Session:
     ) -> None:
         self.settings = settings
         self.tokens = tokens
+        self.build_inline_headers: Callable[[str], Mapping[str, str]] | None = None
+        """Returns the headers that authenticate a request to a namespace, in place of a token."""
         self.clock: Clock = clock or SystemClock()
         self.mounts = MountCache(self)
         self.transport = Transport(settings)
@@ -116,6 +118,8 @@ class Session:
         content = None if body is None else encode_json(body)
         is_idempotent = method in _READ_METHODS if idempotent is None else idempotent
         retries = self.settings.retries_max if retries is None else retries
+        if token is None and self.build_inline_headers is not None:
+            headers = {**self.build_inline_headers(self.settings.namespace), **(headers or {})}
 
         async def send(token: str) -> Response:
             check_token(token)

@@ -9,11 +9,14 @@ from urllib.parse import urlsplit
 import pytest
 from support.fakes.scripted_http import DISCONNECT, fail, hang, read_request, respond
 from support.harness.clocks import InstantClock, ManualClock
+from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
+from support.harness.namespaces import EVERYTHING
 from support.harness.polling import wait_until
 from support.servers.loopback import HOST, LoopbackServer
 from support.suites.client_suite import ClientSuite
 
-from strongroom_client import Client, OutcomeUnknown, RequestRejected, token
+from strongroom_client import Client, OutcomeUnknown, RequestRejected, jwt, token
+from strongroom_client.errors import SettingsInvalid
 
 KV2 = respond(body={"data": {"path": "kv/", "type": "kv", "options": {"version": "2"}}})
 
@@ -129,3 +132,20 @@ async def test_a_watch_does_not_lose_a_change_whose_read_fails(scripted):
         assert await anext(changes) == {"n": 1}
         change_read, *_ = await asyncio.gather(anext(changes), *map(clock.skip, (0.25, 0.5, 1)))
         assert change_read == {"n": 2}
+
+
+async def test_inline_client_logs_in_with_each_request(server, dev_server, root, name):
+    await root.request("PUT", f"sys/auth/{name}", {"type": "jwt"})
+    await root.request("PUT", f"auth/{name}/config", JWT_CONFIG)
+    await root.request("PUT", f"auth/{name}/role/ci", JWT_ROLE | {"token_policies": name})
+    await root.request("PUT", f"sys/policies/acl/{name}", {"policy": EVERYTHING})
+    accessors = await root.list("auth/token/accessors")
+    async with Client(server.address, login=jwt("ci", sign_jwt(), mount=name), inline=True) as client:
+        await client.request("PUT", f"secret/data/{name}", {"data": {"key": "value"}})
+        if server is dev_server:  # OpenBao does not describe a mount to an inline caller
+            assert (await client.read(f"secret/{name}"))["key"] == "value"
+        with pytest.raises(SettingsInvalid, match="need a token"):
+            client.lease("database/creds/a")
+    assert set(await root.list("auth/token/accessors")) <= set(accessors)
+    with pytest.raises(SettingsInvalid, match="one request"):
+        Client(server.address, login=token("t"), inline=True)

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_client.auth.method import Credential, FilePath, LoginMethod, send_login
+from strongroom_client.auth.method import Credential, FilePath, LoginMethod, RequestLogin, send_login
 from strongroom_client.auth.requests import build_approle_login
 from strongroom_client.errors import CredentialsUnavailable, RequestRejected
 from strongroom_client.response import ResponseEnvelope
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from strongroom_client.session import Session
 
 
-class _AppRoleLogin:
+class _WrappedAppRoleLogin:
     def __init__(self, role_id: Credential, secret_id: Credential, mount: str, wrapping_path: str) -> None:
         self._role_id, self._secret_id = role_id, secret_id
         self._mount, self._wrapping_path = mount, wrapping_path.strip("/")
@@ -20,13 +20,12 @@ class _AppRoleLogin:
         self._unwrapped_secret_id = ""
 
     async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
-        role_id, secret_id = self._role_id.read(), self._secret_id.read()
-        if self._wrapping_path:
-            if secret_id != self._spent_token:
-                self._unwrapped_secret_id = await self._unwrap(session, secret_id)
-            if not self._unwrapped_secret_id:
-                raise CredentialsUnavailable(f"waiting for a new wrapped secret ID{self._describe_source()}")
-            secret_id = self._unwrapped_secret_id
+        role_id, wrapping_token = self._role_id.read(), self._secret_id.read()
+        if wrapping_token != self._spent_token:
+            self._unwrapped_secret_id = await self._unwrap(session, wrapping_token)
+        secret_id = self._unwrapped_secret_id
+        if not secret_id:
+            raise CredentialsUnavailable(f"waiting for a new wrapped secret ID{self._describe_source()}")
         return await send_login(session, build_approle_login(self._mount, role_id, secret_id), wrap_ttl)
 
     async def _unwrap(self, session: "Session", token: str) -> str:
@@ -72,9 +71,10 @@ def approle(
     been created at that path.
     """
     remove_option = "remove_secret_id_file_after_reading" if remove_secret_id_file else ""
-    return _AppRoleLogin(
-        Credential("role ID", role_id, role_id_file),
-        Credential("secret ID", secret_id, secret_id_file, is_optional=not wrapping_path, remove_option=remove_option),
-        mount,
-        wrapping_path,
+    role = Credential("role ID", role_id, role_id_file)
+    secret = Credential(
+        "secret ID", secret_id, secret_id_file, is_optional=not wrapping_path, remove_option=remove_option
     )
+    if wrapping_path.strip("/"):
+        return _WrappedAppRoleLogin(role, secret, mount, wrapping_path)
+    return RequestLogin(lambda: build_approle_login(mount, role.read(), secret.read()))

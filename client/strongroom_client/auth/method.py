@@ -31,6 +31,10 @@ class RequestLogin:
     def __init__(self, build: Callable[[], LoginRequest]) -> None:
         self._build = build
 
+    def build_request(self) -> LoginRequest:
+        """Build the login request from the current credentials. Raises CredentialsUnavailable."""
+        return self._build()
+
     async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
         """Send the login request."""
         return await send_login(session, self._build(), wrap_ttl)

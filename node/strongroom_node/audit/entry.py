@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from strongroom_client.common.inline_auth import PARAMETER_PREFIX
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
@@ -216,7 +217,7 @@ class EntryBuilder:
             setting = headers.get(name.lower())
             if setting is not None:
                 value = values.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
-                is_hashed = setting.get("hmac") or name.lower() in _SECRET_HEADERS
+                is_hashed = setting.get("hmac") or _is_secret_header(name.lower())
                 audited_headers.setdefault(name.lower(), []).append(self._hash_text(value) if is_hashed else value)
         return audited_headers
 
@@ -372,3 +373,8 @@ def _elide_list_keys(data: dict[str, Any]) -> dict[str, Any]:
         name: len(value) if name in {"keys", "key_info"} and isinstance(value, list | dict) else value
         for name, value in data.items()
     }
+
+
+def _is_secret_header(name: str) -> bool:
+    """Return whether a lowercase header name is that of a credential, which is hashed whatever the settings say."""
+    return name in _SECRET_HEADERS or name.startswith(PARAMETER_PREFIX.lower())

@@ -18,12 +18,17 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Auth, Response
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import responses
 from strongroom_node.tokens.login import LoginContext, draft_login_token
 
 MFA_REQUIRED: Final = (
     "A login request was issued that is subject to MFA validation. Please make sure to validate the login by sending "
     "another request to mfa/validate endpoint."
+)
+INLINE_MFA_REQUIRED: Final = (
+    "unable to perform inline authentication with login MFA; use the X-Vault-MFA header to specify MFA information on "
+    "the inline auth request"
 )
 _HEADER: Final = "X-Vault-MFA"
 
@@ -44,6 +49,8 @@ class LoginProcessor:
         login, mount = response.login, route.mount
         if not isinstance(login, Login):
             return
+        if request.inline_entry is not None:  # an external plugin's login, which is not recognized earlier
+            raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
         entity_id = await self._resolve_entity(login, route)
         login = _bind_login(login, mount, request.remote_address)
@@ -52,6 +59,8 @@ class LoginProcessor:
             raise PermissionDenied  # MFA cannot be verified without an entity
         factors = _parse_mfa_headers(request) if enforcements else {}
         if enforcements and not factors:
+            if request.is_inline_login:
+                raise PermissionDenied(INLINE_MFA_REQUIRED)
             request_id = await self._pending.store(
                 login,
                 entity_id,
@@ -75,7 +84,11 @@ class LoginProcessor:
             if not self._components.identity.is_active(entity_id):  # it may have been disabled during a push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
-        await self._issue_token(login, entity_id, mount, request.path, response)
+        entry = await self._issue_token(
+            login, entity_id, mount, request.path, response, is_inline=request.is_inline_login
+        )
+        if request.is_inline_login:
+            request.inline_entry = entry
 
     async def resume_after_mfa(self, login_id: str, factors: Factors) -> Response:
         """Validate the MFA credentials of a pending login and issue its token.
@@ -146,16 +159,21 @@ class LoginProcessor:
             raise PermissionDenied
         await self.gate.validate(enforcements, LoginUser(context, address), factors)
 
-    async def _issue_token(self, login: Login, entity_id: str, mount: Mount, path: str, response: Response) -> None:
+    async def _issue_token(
+        self, login: Login, entity_id: str, mount: Mount, path: str, response: Response, *, is_inline: bool = False
+    ) -> TokenEntry:
         components = self._components
         identity_policies = components.identity.get_policies(entity_id) if entity_id else ()
         mount = components.mounts.require_live(mount, path)
-        context = LoginContext(path, mount.config.token_type, components.mounts.get_mount_ttl_limits(mount))
+        token_type = "batch" if is_inline else mount.config.token_type
+        context = LoginContext(path, token_type, components.mounts.get_mount_ttl_limits(mount))
         draft = draft_login_token(login, entity_id, identity_policies, context, components.now())
-        token, entry = await components.tokens.create(draft.entry)
+        tokens = components.tokens
+        token, entry = tokens.create_inline(draft.entry) if is_inline else await tokens.create(draft.entry)
         components.usage.requests.count_login(entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(draft.warnings)
+        return entry
 
 
 def _bind_login(login: Login, mount: Mount, address: str) -> Login:

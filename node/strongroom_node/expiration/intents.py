@@ -34,6 +34,8 @@ def require_owner(request: Request) -> TokenEntry:
     """Return the token that will own the lease. Raises PermissionDenied or BadRequest if it cannot own one."""
     if request.auth is None:
         raise PermissionDenied
+    if request.inline_entry is not None:
+        raise BadRequest("requests with inline authentication cannot generate leases")
     if request.auth.num_uses == LAST_USE:
         raise BadRequest(
             "Secret cannot be returned; token had one use left, so leased credentials were immediately revoked."

@@ -80,6 +80,8 @@ class GatewayHooks:
     cluster_id: Callable[[], str]
     """Returns an empty string if the ID is unknown."""
     wait_for_foreign_index: ForeignIndexWaiter
+    require_forwardable: Callable[[Request], None] | None = None
+    """Raises RequestError for a request that an older active node would misread."""
 
 
 class _NothingWritten(ForwardRejected):
@@ -107,6 +109,7 @@ class Gateway:
         self._select_node = hooks.select_node
         self._is_replayable = hooks.is_replayable
         self._wait_for_foreign_index = hooks.wait_for_foreign_index
+        self._require_forwardable = hooks.require_forwardable
         self._forward = forward
         self._active_address = active_address
         self._traces = traces or RequestTraces()
@@ -302,6 +305,8 @@ class Gateway:
 
     async def _forward_request(self, request: Request) -> Response | None:
         """Forward a request. Raises ForwardRejected if it had no effect, or CommitUnknown if the outcome is unknown."""
+        if self._require_forwardable is not None:
+            self._require_forwardable(request)
         if request.unread is not None:
             request.data = await request.unread.read_forwarded_fields()
         try:

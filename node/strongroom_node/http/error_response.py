@@ -2,9 +2,10 @@
 
 import structlog
 
+from strongroom_client.common.inline_auth import FAILED_HEADER
 from strongroom_node.http.errors import INTERNAL_ERROR, get_error_headers, get_outcome_headers, map_error_to_status
 from strongroom_node.http.response import build_error_response, build_json_response
-from strongroom_node.sdk.errors import RedirectToActive
+from strongroom_node.sdk.errors import RedirectToActive, RequestError
 from strongroom_node.sdk.response import EncodedResponse
 
 _log = structlog.get_logger("http")
@@ -18,6 +19,8 @@ def build_exception_response(
     `has_effect` is `Request.has_effect`. A caller that does not know it leaves the default, which claims nothing.
     """
     response = _build_response(error, request_id, target)
+    if isinstance(error, RequestError) and error.is_from_inline_login:
+        response = response.with_headers({FAILED_HEADER: "true"})
     return (
         response.with_headers(get_outcome_headers(error, has_effect=has_effect)) if response.status >= 500 else response
     )

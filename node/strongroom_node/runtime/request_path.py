@@ -1,6 +1,6 @@
 """The path from a listener to a pipeline, which the core process and its workers build alike.
 
-dispatcher -> gateway -> seal and site checks -> namespace boundary -> the pipeline of one namespace
+dispatcher -> gateway -> seal and site checks -> inline authentication -> namespace boundary -> a namespace's pipeline
 """
 
 from collections.abc import Awaitable, Callable
@@ -9,7 +9,9 @@ from typing import Any
 from strongroom_cluster.port import OrderedLog
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.ha.gateway import Gateway, GatewayHooks
+from strongroom_node.namespaces.inline_login import PATH_HEADER
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.runtime.inline_auth import InlineAuthenticator
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -30,23 +32,27 @@ def build_request_path(
     node's other processes.
     """
     barrier, boundary = namespaces.node.barrier, namespaces.boundary
+    inline = InlineAuthenticator(namespaces)
 
     def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves each request a frame
         if barrier.is_sealed:
             raise Sealed
-        return run_restricted(request) if site.is_restricted else boundary.handle(request)
+        if site.is_restricted:
+            return run_restricted(request)
+        return inline.handle(request) if PATH_HEADER in request.headers else boundary.handle(request)
 
     async def run_restricted(request: Request) -> Response | None:
         request.operation_token = await site.admit(request)
         try:
-            return await boundary.handle(request)
+            return await (inline if PATH_HEADER in request.headers else boundary).handle(request)
         finally:
             request.operation_token = None  # the gateway may retry the request after the site's role has changed
 
     hooks = GatewayHooks(
         run=run,
         select_node=boundary.select_node,
-        is_replayable=boundary.is_replayable,
+        is_replayable=inline.is_replayable,
+        require_forwardable=inline.require_forwardable,
         cluster_id=namespaces.node.settings.cluster_id,
         wait_for_foreign_index=site.wait_for_foreign_index,
     )

@@ -133,6 +133,9 @@ class EngineType:
     """
     load_openapi: Callable[[Any], Awaitable[bytes]] | None = None
     """Returns a mount's own OpenAPI document as JSON, which replaces the one generated from `paths`."""
+    has_stateless_login: bool = False
+    """Whether a login only verifies a credential, with no lockout or replay protection, so that any node may handle it
+    for inline authentication."""
 
     @property
     def has_external_secrets(self) -> bool:

@@ -18,6 +18,9 @@ class RequestError(Exception):
     `data` is included in the few responses that carry both errors and data (a batch with failed items).
     """
 
+    is_from_inline_login = False
+    """Whether the login in a request's headers failed, so that the request itself was not handled."""
+
     def __init__(self, *messages: str, data: dict[str, Any] | None = None) -> None:
         super().__init__(*messages)
         self.messages = messages

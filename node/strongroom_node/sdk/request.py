@@ -173,6 +173,10 @@ class Request(Call):
     """The control groups and MFA methods that the pipeline enforces for this request; see `Decision.conditions`."""
     approval: Any = None
     """State of the approval step, for a request that needs approval or that runs an approved one."""
+    is_inline_login: bool = False
+    """Whether this is the login that another request carries in its headers."""
+    inline_entry: "TokenEntry | None" = None
+    """The token of an inline login: its result, and then the caller of the request that carried it."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

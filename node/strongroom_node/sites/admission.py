@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from strongroom_node.core.ceremonies.access import CeremonyAccess, CeremonyFamily
 from strongroom_node.core.pipeline import read_body
 from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
+from strongroom_node.namespaces.inline_login import PATH_HEADER
 from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActive, Unavailable
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
@@ -84,14 +85,10 @@ class CoreSiteGate(SiteGate):
             return None
         rule = self._find_rule(request)
         if OnSecondary.LOCAL in rule:
-            if OnSecondary.OPERATION_TOKEN in rule:
-                await self._use_operation_token(request, rule)
-            if OnSecondary.STALE_TOKENS not in rule:
-                await self._reject_stale_token(request, rule)
-            return self.find_operation_entry(request)
+            return await self._admit_local(request, rule)
         if not self._is_read_replica() or OnSecondary.NO_REDIRECT in rule:
             raise BadRequest(PATH_DISABLED)
-        if not self._is_read(request):
+        if PATH_HEADER in request.headers or not self._is_read(request):
             raise self._build_redirect()
         if self.can_serve_reads:
             await self._wait_for_token(request.token)
@@ -135,6 +132,15 @@ class CoreSiteGate(SiteGate):
         if not hmac.compare_digest(_hash_token(token), state.operation_token_hash):
             raise BadRequest(f"{OPERATION_TOKEN_FIELD} is not the current DR operation token")
         await self.store.write(replace(state, operation_token_hash=b"", operation_token_expire_time=0.0))
+
+    async def _admit_local(self, request: Request, rule: OnSecondary) -> TokenEntry | None:
+        if PATH_HEADER in request.headers:  # only the primary logs in, and the request is meant for this site
+            raise BadRequest("a secondary does not support inline authentication on its own paths; use a token")
+        if OnSecondary.OPERATION_TOKEN in rule:
+            await self._use_operation_token(request, rule)
+        if OnSecondary.STALE_TOKENS not in rule:
+            await self._reject_stale_token(request, rule)
+        return self.find_operation_entry(request)
 
     def _update_restriction(self, _previous: SiteState) -> None:
         is_superseded = self._announcer.knows_later_timeline

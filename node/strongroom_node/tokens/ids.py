@@ -26,6 +26,11 @@ def generate_service_token() -> str:
     return SERVICE_PREFIX + random_base62(RANDOM_CHARACTERS)
 
 
+def generate_inline_token() -> str:
+    """Generate the token of an inline login. It is looked up as a batch token, but carries no data."""
+    return f"{BATCH_PREFIX}inline{random_base62(SHORT_CHARACTERS_MAX)}"
+
+
 def generate_accessor() -> str:
     """Generate a token accessor."""
     return random_base62(RANDOM_CHARACTERS)

@@ -6,7 +6,8 @@ never stored. After a takeover, `vault-batch-keys` decrypts the old cluster's ba
 """
 
 import hmac
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 from msgspec.structs import replace
@@ -57,6 +58,7 @@ class TokenStore:
         self.now = now
         self.namespace = namespace
         self._suffix, self._home = namespace.suffix, namespace.token_home
+        self._inline_entries: dict[str, TokenEntry] = {}
         self._index = index
         self._view = scope.view("token/")
         self._entries = self._view.within("id/")
@@ -166,6 +168,8 @@ class TokenStore:
         return ids.hash_accessor(self._salt, accessor) if accessor and (self._salt or self._reload_salt()) else ""
 
     def _lookup_batch(self, token: str) -> TokenEntry | None:
+        if (inline_entry := self._inline_entries.get(token)) is not None:
+            return inline_entry if is_alive(inline_entry, self.now()) else None
         key = self._get_batch_key()
         if key is None or not (self._salt or self._reload_salt()):
             return None
@@ -307,6 +311,23 @@ class TokenStore:
         )
         token, _ = await self.create(draft, token=token_id, has_lease=has_lease)
         return token
+
+    def create_inline(self, draft: TokenEntry) -> tuple[str, TokenEntry]:
+        """Create the token of an inline login: a random batch token that is valid only within `accept_inline`."""
+        token = ids.generate_inline_token() + self._suffix
+        expire_time = draft.creation_time + draft.creation_ttl
+        return token, replace(
+            draft, key=self.compute_key(token), expire_time=expire_time, ttl=draft.creation_ttl, namespace=self._home
+        )
+
+    @contextmanager
+    def accept_inline(self, token: str, entry: TokenEntry) -> Iterator[None]:
+        """Accept an inline token in this process until the block ends, so that a response may safely reveal it."""
+        self._inline_entries[token] = entry
+        try:
+            yield
+        finally:
+            del self._inline_entries[token]
 
     def _create_batch(self, draft: TokenEntry) -> tuple[str, TokenEntry]:
         key = self._get_batch_key()

@@ -66,7 +66,8 @@ class WorkerGateway(Gateway):
     def __init__(
         self, log: GatewayLog, hooks: GatewayHooks, namespaces: NamespaceTree, forward: ForwardFunction
     ) -> None:
-        super().__init__(log, replace(hooks, is_replayable=lambda _request: False), forward, str)
+        hooks = replace(hooks, is_replayable=lambda _request: False, require_forwardable=None)
+        super().__init__(log, hooks, forward, str)
         self._router = namespaces.root.components.router
         self._find_route = namespaces.boundary.find_route
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.catalog import list_paths, mount_everything
+from support.harness.inline_auth import build_inline_headers
 from support.harness.namespaces import ask_in
 
 from strongroom_node.ha.index_header import format_index_header
@@ -302,3 +303,12 @@ async def test_login_is_redirected_even_if_its_path_declares_that_any_node_can_h
     route.table = PathTable([replace(path, where=Where.ANY) for path in route.table.paths])
     error = await pair.west.expect_error("update", "auth/userpass/login/ann", password="wrong")
     assert isinstance(error, RedirectToActive)
+
+
+async def test_inline_authentication_is_redirected_like_a_login_but_never_from_the_sites_own_paths(pair):
+    await pair.link()
+    headers = build_inline_headers("auth/jwt/login")
+    with pytest.raises(RedirectToActive):
+        await pair.west.core.dispatcher.handle(Request(Operation.READ, "kv/config", headers=headers))
+    with pytest.raises(BadRequest, match="on its own paths"):
+        await pair.west.core.dispatcher.handle(Request(Operation.UPDATE, "sys/seal", headers=headers))

@@ -31,3 +31,12 @@ def build_for_openbao(name: str) -> Path:
     binary = build_directory / f"{name}-openbao"
     subprocess.run(["go", "build", "-o", str(binary), "."], cwd=build_directory, check=True)
     return binary
+
+
+def build_openbao_client(name: str) -> Path:
+    """Build the program in `openbao/<name>`, which uses OpenBao's Go client."""
+    if shutil.which("go") is None:
+        pytest.skip("Go is not installed")
+    binary = _ROOT / ".cache/plugins" / f"{name}-client"
+    subprocess.run(["go", "build", "-o", str(binary), f"./{name}"], cwd=MODULE / "openbao", check=True)
+    return binary

@@ -6,6 +6,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common import inline_auth
 from strongroom_client.errors import ClientError, ConnectionFailed, ContentInvalid
 from strongroom_client.request import TOKEN_HEADER
 from strongroom_client.response import Response
@@ -54,6 +55,9 @@ class APIProxy:
         """Return the server's response or a cached one. A failure to reach the server becomes a 500, as in Vault."""
         if self._config.prepend_configured_namespace and self._namespace:
             request = request.with_header(NAMESPACE_HEADER, f"{self._namespace}/{request.namespace}")
+            if request.has_header(inline_auth.NAMESPACE_HEADER):
+                login_namespace = request.get_header(inline_auth.NAMESPACE_HEADER)
+                request = request.with_header(inline_auth.NAMESPACE_HEADER, f"{self._namespace}/{login_namespace}")
         try:
             response = await self._authenticate_and_send(request, cleanup)
         except ContentInvalid as error:
@@ -77,7 +81,8 @@ class APIProxy:
 
     async def _authenticate_and_send(self, request: ProxyRequest, cleanup: AsyncExitStack) -> Response | ResponseStream:
         renewer = self._renewer
-        if renewer is None or (request.token and self._config.use_auto_auth_token != "force"):
+        has_credentials = request.token or request.has_inline_auth
+        if renewer is None or (has_credentials and self._config.use_auto_auth_token != "force"):
             return await self._send(request, cleanup, "")
         if request.is_wrapped and echoes_token(request):  # the client could unwrap the token at the server
             return build_error_response(400, "a response that describes the auto-auth token cannot be wrapped")

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from strongroom_client.errors import ConnectionFailed
 from strongroom_client.response import Response
@@ -26,6 +27,8 @@ class ResponseCache:
         A request waits for an identical one in flight, and shares its response only if that was cached. Two requests
         for a random value or a signature therefore still get one each.
         """
+        if request.has_inline_auth:  # only the server can verify the login, and there is no token to watch
+            return await self._forward(request, send)
         key = request.compute_key()
         if self._leases is not None:
             await self._leases.check_creator(key)
@@ -52,22 +55,24 @@ class ResponseCache:
         return response or (None if self._static_secrets is None else self._static_secrets.look_up(request))
 
     async def _fetch(self, key: str, request: ProxyRequest, send: Send) -> Response:
-        async def forward() -> Response:
-            try:
-                response = await send(request)
-            except ConnectionFailed as error:
-                if error.was_sent:
-                    self._invalidate(request)
-                raise
-            if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
-                self._invalidate(request)
-            # A hit in another proxy behind this one is a miss here.
-            return set_headers(response, {"X-Cache": "MISS"}) if response.get_header("X-Cache") else response
+        forward = partial(self._forward, request, send)
 
         async def read_through() -> Response:
             return await (forward() if self._static_secrets is None else self._static_secrets.fetch(request, forward))
 
         return await (read_through() if self._leases is None else self._leases.fetch(key, request, read_through))
+
+    async def _forward(self, request: ProxyRequest, send: Send) -> Response:
+        try:
+            response = await send(request)
+        except ConnectionFailed as error:
+            if error.was_sent:
+                self._invalidate(request)
+            raise
+        if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
+            self._invalidate(request)
+        # A hit in another proxy behind this one is a miss here.
+        return set_headers(response, {"X-Cache": "MISS"}) if response.get_header("X-Cache") else response
 
     def _invalidate(self, request: ProxyRequest) -> None:
         if (revocation := find_revocation(request)) is not None:

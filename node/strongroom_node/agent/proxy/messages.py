@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 from urllib.parse import unquote
 
+from strongroom_client.common import inline_auth
 from strongroom_client.request import TOKEN_HEADER
 from strongroom_client.response import Response
 
@@ -73,6 +74,15 @@ class ProxyRequest:
     def is_wrapped(self) -> bool:
         """Whether the client requests response wrapping."""
         return any(name.lower() == "x-vault-wrap-ttl" and value not in ("", "0") for name, value in self.headers)
+
+    @property
+    def has_inline_auth(self) -> bool:
+        """Whether the request logs in with its own headers."""
+        return self.has_header(inline_auth.PATH_HEADER)
+
+    def has_header(self, name: str) -> bool:
+        """Return whether a header is present, even if it is empty."""
+        return any(key.lower() == name.lower() for key, _ in self.headers)
 
     def get_header(self, name: str) -> str:
         """Return the first value of a header, or an empty string."""

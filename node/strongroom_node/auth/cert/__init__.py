@@ -11,6 +11,7 @@ ENGINE = EngineType(
     paths=(*roles.PATHS, *config.PATHS, *revocation.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
+    has_stateless_login=True,
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
     periodic_on_hold=revocation.refresh_crls,

@@ -11,6 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS, *oidc.PATHS),
     is_auth=True,
     login_path="login",
+    has_stateless_login=True,
     get_login_role=oidc.resolve_login_role,
     renew_login=login.renew,
     periodic=oidc.run_periodic_cleanup,

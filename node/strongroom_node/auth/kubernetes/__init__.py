@@ -11,6 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
+    has_stateless_login=True,
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",

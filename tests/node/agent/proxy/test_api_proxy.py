@@ -131,3 +131,12 @@ async def test_clients_own_index_is_kept_and_an_inconsistent_read_is_forwarded_t
     (request,) = upstream.sent_to("read")
     assert request.get_header("X-Vault-Index") == own
     assert request.get_header("X-Vault-Inconsistent") == "forward-active-node"
+
+
+async def test_inline_authentication_gets_no_auto_auth_token_and_is_not_cached(app, upstream):
+    upstream.script(f"auth/{app.name}/login", respond(200, {"auth": {"client_token": "auto"}}))
+    upstream.script("a", *[respond(200, {"auth": {"client_token": "t", "renewable": True, "lease_duration": 600}})] * 2)
+    async with running_proxy(app, AUTO_TOKEN, "cache {}", address=upstream.address) as proxy:
+        for _ in range(2):
+            assert (await proxy.get("a", X_Vault_Inline_Auth_Path="auth/cert/login")).status == 200
+    assert [request.get_header("X-Vault-Token") or "" for request in upstream.sent_to("a")] == ["", ""]

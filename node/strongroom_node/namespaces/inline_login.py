@@ -1,0 +1,96 @@
+"""Builds the login that a request's inline authentication headers describe. All input is untrusted. No I/O."""
+
+from typing import Any, Final
+
+import msgspec
+from multidict import CIMultiDict, CIMultiDictProxy, istr
+
+from strongroom_client.common import inline_auth
+from strongroom_node.namespaces.boundary import CHROOT_HEADER
+from strongroom_node.namespaces.names import normalize_header
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.request import Operation, Request
+
+PATH_HEADER: Final = istr(inline_auth.PATH_HEADER)
+"""Every request is tested for this header, and an `istr` is not lowercased again for each lookup."""
+
+PATH_CHARACTERS_MAX: Final = 1024
+"""Enough for namespaces, a mount and a username."""
+
+BRACKETS_MAX: Final = 64
+"""Bounds the nesting of a parameter. Logins take strings, and rarely a list or a map of them."""
+
+_OPERATIONS: Final = {"update": Operation.UPDATE, "create": Operation.UPDATE, "read": Operation.READ}
+"""The operations with which an auth method logs in. Internal ones, such as a renewal, check no credential."""
+
+_PREFIX: Final = inline_auth.HEADER_PREFIX.lower()
+_PARAMETER_PREFIX: Final = inline_auth.PARAMETER_PREFIX.lower()
+
+
+class _Parameter(msgspec.Struct, forbid_unknown_fields=True):
+    key: str
+    value: Any
+
+
+_decode_parameter: Final = msgspec.json.Decoder(_Parameter).decode
+
+
+def build_inline_login(request: Request, login_id: str) -> Request:
+    """Build the login for a request. It has the request's connection and all other headers. Raises BadRequest."""
+    if request.token:
+        raise BadRequest("cannot layer inline authentication with token authentication")
+    inline_headers: dict[str, str] = {}
+    other_headers: CIMultiDict[str] = CIMultiDict()
+    for name, value in request.headers.items():
+        lowered = name.lower()
+        if not lowered.startswith(_PREFIX):
+            other_headers.add(name, value)
+        elif lowered in inline_headers:
+            raise BadRequest("expected exactly one value for each inline authentication header")
+        else:
+            inline_headers[lowered] = value
+    operation = _OPERATIONS.get(inline_headers.get(inline_auth.OPERATION_HEADER.lower(), "update"))
+    if operation is None:
+        raise BadRequest(f"expected a valid login operation in {inline_auth.OPERATION_HEADER}")
+    # Not `request.namespace`: a node that forwards the request may have moved a part of the path there.
+    namespace = inline_headers.get(inline_auth.NAMESPACE_HEADER.lower(), other_headers.get("X-Vault-Namespace", ""))
+    return Request(
+        operation,
+        _parse_path(inline_headers[inline_auth.PATH_HEADER.lower()]),
+        _parse_parameters([value for name, value in inline_headers.items() if name.startswith(_PARAMETER_PREFIX)]),
+        id=login_id,
+        remote_address=request.remote_address,
+        remote_port=request.remote_port,
+        headers=CIMultiDictProxy(other_headers),
+        namespace=f"{other_headers.get(CHROOT_HEADER, '')}/{normalize_header(namespace)}".strip("/"),
+        client_certificate=request.client_certificate,
+        client_chain=request.client_chain,
+        is_inline_login=True,
+    )
+
+
+def _parse_path(text: str) -> str:
+    path = text.removeprefix("/")
+    if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):
+        raise BadRequest(f"{inline_auth.PATH_HEADER} is not a valid path")
+    return path
+
+
+def _parse_parameters(values: list[str]) -> dict[str, Any]:
+    """Decode the parameter headers into the login's fields. No error quotes them, because they are credentials."""
+    fields: dict[str, Any] = {}
+    for value in values:
+        try:
+            encoded = decode_base64url(value)
+            parameter = _decode_parameter(encoded)
+        except (Base64Invalid, ValueError, msgspec.MsgspecError, RecursionError):
+            raise BadRequest(
+                f'{inline_auth.PARAMETER_PREFIX}* must be {{"key": NAME, "value": VALUE}} in base64url'
+            ) from None
+        if not isinstance(parameter.value, str) and encoded.count(b"[") + encoded.count(b"{") > BRACKETS_MAX:
+            raise BadRequest(f"an inline authentication parameter has more than {BRACKETS_MAX} lists and objects")
+        if parameter.key in fields:
+            raise BadRequest("two inline authentication parameters have the same key")
+        fields[parameter.key] = parameter.value
+    return fields

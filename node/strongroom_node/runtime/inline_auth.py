@@ -1,0 +1,104 @@
+"""Inline authentication: a request carries a login in its headers, and runs with the token of that login.
+
+Both pass the pipeline as ordinary requests, one after the other. The token is not stored: only this process knows it,
+and only until the request has been handled.
+"""
+
+from typing import Final
+
+from strongroom_client.common import inline_auth
+from strongroom_node.core.mounts.router import Route
+from strongroom_node.namespaces.inline_login import PATH_HEADER, build_inline_login
+from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_storage.crypto.entropy import random_uuid
+
+_FORMAT: Final = 4
+"""An older active node would ignore the headers, and handle the request with another token or with none."""
+
+_MFA_HEADER: Final = "X-Vault-MFA"
+_MFA_VALIDATE_PATH: Final = "sys/mfa/validate"
+
+
+class InlineAuthenticator:
+    """Handles the requests that have `X-Vault-Inline-Auth-Path`."""
+
+    def __init__(self, namespaces: NamespaceTree) -> None:
+        self._namespaces = namespaces
+        self._boundary = namespaces.boundary
+
+    async def handle(self, request: Request) -> Response | None:
+        """Log in, then handle the request. Raises RequestError, or NotActive if it must be forwarded as a whole."""
+        route, request.declaration = self._match(request)  # the gateway must see a path that it may not forward
+        if route is not None and request.declaration is not None and _issues_token(route, request.declaration):
+            raise BadRequest("requests with inline authentication cannot generate tokens")
+        try:
+            login = build_inline_login(request, random_uuid())
+            token, entry = await self._log_in(login, request)
+        except RequestError as error:
+            error.is_from_inline_login = True
+            raise
+        headers = request.headers
+        with (
+            self._namespaces.keep_open(login.resolved_namespace.id) as runtime,
+            runtime.components.tokens.accept_inline(token, entry),
+        ):
+            # Without the credentials, which neither an audit device nor a plugin may receive.
+            request.token, request.inline_entry, request.headers = token, entry, login.headers
+            try:
+                return await self._boundary.handle(request)
+            finally:
+                request.token, request.inline_entry, request.headers = "", None, headers  # it may yet be forwarded
+
+    def require_forwardable(self, request: Request) -> None:
+        """Raise BadRequest for a request with inline authentication if the active node may not support it."""
+        if PATH_HEADER in request.headers and not self._namespaces.node.barrier.is_format_readable(_FORMAT):
+            raise BadRequest(
+                f"forwarding a request with inline authentication needs storage format {_FORMAT}, which not all nodes"
+                " of this cluster support yet: upgrade them first, or log in"
+            )
+
+    def is_replayable(self, request: Request) -> bool:
+        """Return False for inline authentication: a write in the log could be the login's, and prove nothing."""
+        return PATH_HEADER not in request.headers and self._boundary.is_replayable(request)
+
+    async def _log_in(self, login: Request, request: Request) -> tuple[str, TokenEntry]:
+        """Run the login, and return its token and the token's entry."""
+        route, declaration = self._match(login)
+        if route is None or declaration is None or not _may_be_login(route, declaration):
+            raise BadRequest(f"{inline_auth.PATH_HEADER} must be the login path of an auth method")
+        is_forwarded_anyway = request.declaration is not None and request.declaration.where is Where.ACTIVE
+        # Only the active node counts failures for the lockout, and a user must not get two pushes for one request.
+        if not route.type.has_stateless_login or _MFA_HEADER in login.headers or is_forwarded_anyway:
+            await self._namespaces.node.require_active()
+        response = await self._boundary.handle(login)
+        if response is None or response.auth is None or login.inline_entry is None:
+            raise BadRequest("the inline login did not issue a token; it must complete in one request")
+        return response.auth.client_token, login.inline_entry
+
+    def _match(self, request: Request) -> tuple[Route | None, Path | None]:
+        route, path = self._boundary.find_route(request)
+        matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
+        return route, None if matched is None else matched[0]
+
+
+def _may_be_login(route: Route, declaration: Path) -> bool:
+    """Return whether a path is an auth method's login.
+
+    An external plugin reveals only which paths need no token. The pipeline rejects the others, as a login has none.
+    """
+    if not route.type.is_auth:
+        return False
+    first_segment = (route.type.login_path or "login").partition("/")[0]
+    is_login = declaration.unauthenticated and declaration.pattern.partition("/")[0] == first_segment
+    return is_login or declaration.refine is not None
+
+
+def _issues_token(route: Route, declaration: Path) -> bool:
+    """Return whether a path is a login or a step of one. The token store itself rejects a batch token as a parent."""
+    is_login = route.type.is_auth and declaration.unauthenticated
+    return is_login or route.mount.path + declaration.pattern == _MFA_VALIDATE_PATH
