@@ -148,6 +148,29 @@ class SyncClient:
                     return response
         raise build_api_error(request, _read_response(response))
 
+    def upgrade(
+        self, path: str, query: Query, headers: Mapping[str, str], timeout_seconds: float
+    ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
+        """Switch a new connection to the protocol that `headers` name. One redirect is followed. Raises ClientError.
+
+        The caller reads from the response's `fp`, writes to the connection's `sock`, and closes both.
+        """
+        request = self.build("GET", path, None, query, is_wrapped=False)
+        if self.is_dry_run:
+            raise DryRun(request)
+        request.headers.update(headers)
+        may_redirect = not self.settings.disable_redirects
+        while True:
+            connection, response = self._connect(request, None, timeout_seconds, "Upgrade")
+            if response.status == 101:
+                return connection, response
+            with contextlib.closing(connection):
+                rejection = _read_response(response)
+            is_redirect = may_redirect and rejection.status in REDIRECTS
+            if not is_redirect or not (redirected := follow_redirect(request, rejection.get_header("Location"))):
+                raise build_api_error(request, rejection)
+            request, may_redirect = redirected, False
+
     def _send_with_retries(self, request: Request) -> Response:
         attempt = 0
         while True:
@@ -173,6 +196,11 @@ class SyncClient:
     def _open_response(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float = 0.0
     ) -> http.client.HTTPResponse:
+        return self._connect(request, upload, timeout_seconds, "close")[1]
+
+    def _connect(
+        self, request: Request, upload: BinaryIO | None, timeout_seconds: float, connection_option: str
+    ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
         settings = self.settings
         if timeout_seconds > settings.timeout_seconds:
             settings = settings._replace(timeout_seconds=timeout_seconds)
@@ -183,14 +211,14 @@ class SyncClient:
             **self._endpoint.authorize(target),
             **request.headers,
             **(proxy_headers or {}),
-            "Connection": "close",
+            "Connection": connection_option,
         }
         try:
             if upload is None:
                 connection.request(request.method, request_target, body=request.body, headers=headers)
             else:
                 _upload(connection, request.method, request_target, upload, headers)
-            return connection.getresponse()
+            return connection, connection.getresponse()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             is_final = isinstance(error, ssl.SSLError)

@@ -28,6 +28,7 @@ IDLE_SECONDS_MAX: Final = 20.0
 IDLE_CONNECTIONS_MAX: Final = 16
 READ_BYTES: Final = 64 * 1024
 
+_ResponseHead = h11.Response | h11.InformationalResponse
 HeaderPairs = Sequence[tuple[str, str]]
 
 _CONNECTION_HEADERS: Final = frozenset(
@@ -35,6 +36,9 @@ _CONNECTION_HEADERS: Final = frozenset(
     | {"proxy-authorization", "proxy-connection"}
 )
 """Headers that describe one connection or the framing of a message, and are therefore never forwarded."""
+
+WEBSOCKET_UPGRADE: Final = ("Upgrade", "websocket")
+"""The exception: this header is sent, and the response may then have status 101."""
 
 _FAILURES: Final = (OSError, EOFError, h11.RemoteProtocolError)
 
@@ -67,7 +71,7 @@ class _Connection:
         is_closed = self.reader.at_eof() or self.writer.is_closing()
         return not is_closed and time.monotonic() - self.idle_since < IDLE_SECONDS_MAX
 
-    async def send(self, head: h11.Request, body: bytes | None) -> h11.Response:
+    async def send(self, head: h11.Request, body: bytes | None) -> _ResponseHead:
         """Send a request and return the head of its response."""
         events = (head, h11.Data(data=body or b""), h11.EndOfMessage())
         self.writer.write(b"".join(self.protocol.send(event) or b"" for event in events))
@@ -75,6 +79,8 @@ class _Connection:
         while not isinstance(event := await self.receive(), h11.Response):
             if not isinstance(event, h11.InformationalResponse):
                 raise EOFError  # noqa: TRY004  -- the only other event is the end of the connection
+            if event.status_code == 101:
+                break
         return event
 
     async def receive(self) -> object:
@@ -96,10 +102,13 @@ class _Connection:
 
 
 class ResponseStream:
-    """A response whose head has arrived. Iterating yields the chunks of its body, and raises ConnectionFailed."""
+    """A response whose head has arrived. Iterating yields the chunks of its body, and raises ConnectionFailed.
+
+    With status 101, the chunks are the bytes of the new protocol, and `write` sends in the other direction.
+    """
 
     def __init__(
-        self, connection: _Connection, head: h11.Response, request: Request, peer: str, timeout_seconds: float
+        self, connection: _Connection, head: _ResponseHead, request: Request, peer: str, timeout_seconds: float
     ) -> None:
         self.status = head.status_code
         self.header_pairs = tuple(
@@ -107,6 +116,7 @@ class ResponseStream:
         )
         self._connection, self._request, self._peer = connection, request, peer
         self._timeout_seconds = timeout_seconds
+        self._early_data = connection.protocol.trailing_data[0] if self.status == 101 else b""
 
     def __aiter__(self) -> "ResponseStream":
         """Iterate over the chunks of the body."""
@@ -114,6 +124,13 @@ class ResponseStream:
 
     async def __anext__(self) -> bytes:
         """Return the next chunk. The timeout applies to each chunk."""
+        if self.status == 101:
+            chunk, self._early_data = self._early_data, b""
+            with contextlib.suppress(OSError):  # the new protocol reports an abrupt end itself
+                async with asyncio.timeout(self._timeout_seconds):
+                    chunk = chunk or await self._connection.reader.read(READ_BYTES)
+            if chunk:
+                return chunk
         if self._connection.protocol.their_state is h11.SEND_BODY:
             try:
                 async with asyncio.timeout(self._timeout_seconds):
@@ -125,6 +142,11 @@ class ResponseStream:
             if isinstance(event, h11.Data):
                 return bytes(event.data)
         raise StopAsyncIteration
+
+    async def write(self, data: bytes) -> None:
+        """Send bytes of the new protocol after status 101. Raises OSError."""
+        self._connection.writer.write(data)
+        await self._connection.writer.drain()
 
     async def read(self) -> Response:
         """Read the rest of the body. Raises ConnectionFailed."""
@@ -258,6 +280,8 @@ def _build_head(request: Request, target: Target, route: _Route, headers: Header
     pairs = [(name, value.strip()) for name, value in headers if name.lower() not in _CONNECTION_HEADERS]
     if request.body or request.method in {"POST", "PUT", "PATCH"}:
         pairs.append(("Content-Length", str(len(request.body or b""))))
+    if WEBSOCKET_UPGRADE in headers:
+        pairs += [WEBSOCKET_UPGRADE, ("Connection", "Upgrade")]
     if is_proxied:
         pairs += route.proxy_headers
     try:

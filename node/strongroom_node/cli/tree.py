@@ -68,6 +68,12 @@ _KV = CommandGroup(
         "undo": _create_leaf("kv_undo:UNDO", "Returns secrets to their state at an earlier time"),
     },
 )
+_EVENTS = CommandGroup(
+    "Interact with events",
+    "Subscribes to the events of secrets engines and approvals.",
+    {"subscribe": _create_leaf("events:SUBSCRIBE", "Prints events as they happen")},
+)
+
 _LEASE = CommandGroup(
     "Interact with leases",
     "Looks up, renews and revokes the leases of secrets.",
@@ -284,6 +290,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "auth": _AUTH,
     "debug": _create_leaf("debug:DEBUG", "Record a server's state for a while"),
     "deploy-files": _create_leaf("deploy_files:DEPLOY_FILES", "Write the deployment files and runbooks"),
+    "events": _EVENTS,
     "kv": _KV,
     "lease": _LEASE,
     "monitor": _create_leaf("monitor:MONITOR", "Stream the log messages of a server"),

@@ -24,6 +24,7 @@ from strongroom_node.core.token_support import CoreTokenSupport, declare_token_t
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import declare_identity_engine
+from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
@@ -82,6 +83,7 @@ class Components:
     login_pool: PoolShare
     watchers: WatchRegistry
     events: ScopedEventSender
+    event_feed: EventFeed
     usage: NamespaceUsage
     sync: sync_store.SyncStore
     external_keys: ExternalKeyService
@@ -166,6 +168,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
         login_pool=services.login_pool,
         watchers=node.watchers,
         events=services.events,
+        event_feed=node.event_feed,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
         external_keys=services.external_keys,

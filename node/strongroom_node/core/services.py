@@ -12,6 +12,7 @@ from strongroom_node.core.mounts.plugins import find_installed_plugins
 from strongroom_node.core.mounts.router import PathTables
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
+from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.log import EventLog
 from strongroom_node.identity.carried_lockouts import CarriedLockouts
 from strongroom_node.identity.lockout import LockoutTables
@@ -79,6 +80,7 @@ class NodeServices:
         self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self.watchers = WatchRegistry()
         self.event_log = EventLog(barrier, now)
+        self.event_feed = EventFeed(self.event_log, settings.cluster_id)
         self.counters = ProcessCounters(now, flush_usage, is_enabled=config.tracks_usage)
 
     async def require_primary(self) -> None:

@@ -120,7 +120,7 @@ class EventLog:
 
     def get_position(self) -> str:
         """Return the position after the latest committed event, or "" if recording is off."""
-        return (self.view.get(_HEAD) or b"").decode()
+        return self.view.get_checked(_HEAD, bytes.decode) or ""
 
     def read_after(self, position: str, limit: int) -> list[LoggedEvent]:
         """Return up to `limit` committed events that follow a position, in log order. Raises EventsLost."""
@@ -144,7 +144,7 @@ class EventLog:
                 self._write_waiter = asyncio.get_running_loop().create_future()
             await asyncio.shield(self._write_waiter)
 
-    def notify_write(self, _index: int = 0) -> None:
+    def notify_write(self) -> None:
         """Wake the tasks in `wait_for_change`. Called after every batch, so it must be very cheap."""
         if self._write_waiter is not None:
             self._write_waiter.set_result(None)

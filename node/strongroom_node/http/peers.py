@@ -17,7 +17,7 @@ from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
-from strongroom_node.runtime import usage_service
+from strongroom_node.runtime import event_recording, usage_service
 from strongroom_node.runtime.cluster_backend import PeerHandlers
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
 from strongroom_node.sdk.request import Operation, Request
@@ -122,6 +122,8 @@ class PeerRequests:
                 await self._core.audit_manager.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
             case usage_service.COUNTERS_KIND:
                 await self._core.usage.handle_peer_counters(forwarded.payload)
+            case event_recording.START_KIND:
+                await self._core.components.node.event_log.start_recording()
             case sites.LINK_KIND:
                 return await self._core.replication.handle_forwarded_link_message(forwarded.payload)
             case sites.STATUS_KIND:

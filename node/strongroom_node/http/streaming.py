@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping
 
-from strongroom_node.sdk.response import ChunkedBody, EncodedResponse, Stream
+from strongroom_node.sdk.response import WEBSOCKET, ChunkedBody, EncodedResponse, Stream
 
 
 async def start_stream(stream: Stream, headers: Mapping[str, str]) -> EncodedResponse:
@@ -13,7 +13,8 @@ async def start_stream(stream: Stream, headers: Mapping[str, str]) -> EncodedRes
     except BaseException:
         stream.pieces.close()
         raise
-    return EncodedResponse(200, first, stream.content_type, headers or None, _RemainingChunks(stream.pieces, chunks))
+    status, content_type = (101, "") if stream.content_type == WEBSOCKET else (200, stream.content_type)
+    return EncodedResponse(status, first, content_type, headers or None, _RemainingChunks(stream.pieces, chunks))
 
 
 class _RemainingChunks:

@@ -156,6 +156,7 @@ class NestedACL(ACL):
             page_limit=min(
                 (decision.page_limit for _, decision in granting_decisions if decision.page_limit), default=0
             ),
+            event_types=tuple(pattern for _, decision in granting_decisions for pattern in decision.event_types),
             granting_namespaces=tuple(
                 namespace for namespace, decision in granting_decisions for _ in decision.granting_policies
             ),

@@ -26,7 +26,7 @@ _ZERO_RESULTS: Final = (
     "/pb.Observations/RecordObservation",
     "/pb.Storage/IsTransactional",  # only OpenBao's SDK calls it
 )
-"""The methods whose reply is false, zero or empty. Events and observations are discarded."""
+"""The methods whose reply is false, zero or empty. Observations are discarded, as are events without a mount."""
 
 
 def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any], Awaitable[object]]]:

@@ -39,6 +39,8 @@ class Decision:
     """For LIST and SCAN: the maximum number of keys in the response; 0 for no limit."""
     granting_namespaces: tuple[Namespace, ...] = ()
     """The namespace of each granting policy; empty if all belong to the token's home."""
+    event_types: tuple[str, ...] = ()
+    """The patterns of the event types that the caller may subscribe to on the path."""
     control_groups: tuple[ControlGroup, ...] = ()
     """The approvals that the request needs. Each group has only the factors that control the operation."""
     control_group_namespaces: tuple[Namespace, ...] = ()
@@ -88,6 +90,8 @@ class Permission:
     page_limit: int = 0
     grants: dict[int, tuple[str, ...]] = field(default_factory=dict)
     """The names of the granting policies, by capability bit."""
+    event_types: dict[str, None] = field(default_factory=dict)
+    """An ordered set of `subscribe_event_types`."""
     decisions: dict[Operation, Decision] = field(default_factory=dict)
     """Cached decisions for operations to which no constraint applies."""
     control_groups: tuple[ControlGroup, ...] = ()
@@ -102,6 +106,7 @@ class Permission:
             denied={name: values.copy() for name, values in self.denied.items()},
             required=dict(self.required),
             grants=dict(self.grants),
+            event_types=dict(self.event_types),
             decisions={},
         )
 
@@ -118,6 +123,7 @@ class Permission:
                 self.grants[bit] = (*self.grants.get(bit, ()), policy)
         _merge_parameters(self.allowed, rule.allowed)
         _merge_parameters(self.denied, rule.denied)
+        self.event_types.update(dict.fromkeys(rule.subscribe_event_types))
         self.required.update(dict.fromkeys(rule.required))
         self.min_wrapping_ttl = _choose_lower_limit(self.min_wrapping_ttl, rule.min_wrapping_ttl)
         self.max_wrapping_ttl = _choose_lower_limit(self.max_wrapping_ttl, rule.max_wrapping_ttl)
@@ -140,6 +146,7 @@ class Permission:
 
     def _deny_all(self) -> None:
         self.bits = capability.DENY
+        self.event_types = {}
         self.allowed, self.denied, self.required, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
@@ -149,7 +156,7 @@ class Permission:
         """Estimate the memory of the permission. A table holds its pattern up to three times."""
         constraints = (*self.allowed.values(), *self.denied.values())
         parameter_bytes = _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(self.required)
-        return _PERMISSION_BYTES + 3 * len(self.pattern) + parameter_bytes
+        return _PERMISSION_BYTES + 3 * len(self.pattern) + parameter_bytes + 50 * len(self.event_types)
 
     def is_constrained(self, operation: Operation) -> bool:
         """Return whether a wrapping, parameter or pagination constraint applies to an operation."""
@@ -166,6 +173,7 @@ class Permission:
             capability_bits=self.bits,
             granting_policies=self.grants.get(capability.REQUIRED[operation], ()),
             page_limit=self.page_limit if operation in _PAGED else 0,
+            event_types=tuple(self.event_types) if self.bits & capability.SUBSCRIBE else (),
         )
 
     def check(
@@ -218,6 +226,8 @@ class Permission:
             description["denied_parameters"] = {name: list(values) for name, values in self.denied.items()}
         if self.required:
             description["required_parameters"] = list(self.required)
+        if self.event_types:
+            description["subscribe_event_types"] = list(self.event_types)
         return description
 
 

@@ -29,6 +29,7 @@ from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
 from strongroom_node.runtime.cluster_backend import ClusterBackend, Loop, StandaloneBackend
+from strongroom_node.runtime.event_recording import start_recording
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.request_path import build_request_path
 from strongroom_node.runtime.usage_service import UsageService
@@ -109,7 +110,7 @@ class Core:
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
         self._is_awaiting_init = False
         store.log.after_apply(components.watchers.notify_write)
-        store.log.after_apply(components.node.event_log.notify_write)
+        store.log.after_apply(components.event_feed.notify_write)
         store.log.watch(lambda _state: components.node.event_log.invalidate())
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
@@ -229,6 +230,8 @@ class Core:
         self.background.start("site lag", self.replication.track_lag)
         self.audit_manager.start_delivery()
         self.background.start("watch", partial(self.components.watchers.run, self._get_watch_state))
+        start = partial(start_recording, self.components.node.event_log, self.cluster.gateway)
+        self.background.start("events", partial(self.components.event_feed.run, self._get_watch_state, start))
         self.background.start("usage", self.usage.run_flushes)
         for name, loop in self.host.unsealed_loops.items():
             self.background.start(name, loop)
@@ -364,6 +367,7 @@ class Core:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self._resend_until = max(self._resend_until, self.now() + RESEND_WINDOW_SECONDS)
         self.components.watchers.end_all(RESTORED)
+        self.components.event_feed.end_all(RESTORED)
         self.components.node.event_log.invalidate()
         self.namespaces.close_engines()
         self.replication.store.reload()
@@ -432,5 +436,6 @@ class Core:
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         self.components.watchers.close(SEALED)
+        self.components.event_feed.close()
         await self._stop_drill()
         return not self.store.barrier.is_sealed and await self.cluster.transfer_leadership()

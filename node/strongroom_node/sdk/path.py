@@ -145,7 +145,7 @@ class Path:
     """Whether a path below `sys/` reads a body of any size from `request.upload`. It must have no placeholder."""
     streams: bool = False
     """Whether the request or the response of a path below `sys/` is unbounded in size or duration, so that a worker
-    passes the connection to the core process. It must have no placeholder."""
+    passes the connection to the core process. It may have one placeholder, at its end."""
     works_on_hold: bool | None = None
     """Whether writes, and reads with `side_effects` or `Where.ACTIVE`, are handled during the hold after a takeover.
 
@@ -176,7 +176,8 @@ class Path:
             raise ValueError(f"{self.pattern} has no list handler, so it cannot declare `listing`")
         if self.sudo and (self.unauthenticated or self.any_token):
             raise ValueError(f"{self.pattern} cannot need sudo and no policy")
-        if (self.upload and not self.streams) or (self.streams and self.captures):
+        has_inner_placeholder = len(self.captures) > (not self.upload and self.pattern.endswith("+}"))
+        if (self.upload and not self.streams) or (self.streams and has_inner_placeholder):
             raise ValueError(f"{self.pattern} must declare `streams` for an upload, and then have no placeholder")
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))
         if self.setting and not (self.read and self.update):

@@ -93,6 +93,9 @@ class Stream:
 
 JSON: Final = "application/json"
 
+WEBSOCKET: Final = "websocket"
+"""The `content_type` of a stream of WebSocket frames; see `sdk/internal/websocket.py`."""
+
 
 @renamed_members(adding="with_headers")
 class EncodedResponse(msgspec.Struct, frozen=True):

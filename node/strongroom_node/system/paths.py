@@ -34,6 +34,7 @@ from strongroom_node.system.audit import find as audit_find
 from strongroom_node.system.cluster import auto_snapshots, drill, raft, replication, snapshots
 from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
+from strongroom_node.system.events import subscribe as events
 from strongroom_node.system.kv_tools import imports, move, search, trash, undo, undo_snapshot
 from strongroom_node.system.mounts import auth, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
@@ -72,6 +73,7 @@ PATHS: tuple[Path, ...] = (
     *control_groups.PATHS,
     *tools.PATHS,
     *watch.PATHS,
+    *events.PATHS,
     *internal.PATHS,
     *keys.PATHS,
     *ceremonies.PATHS,

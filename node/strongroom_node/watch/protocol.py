@@ -24,7 +24,7 @@ RESTORED: Final = "a snapshot was restored; log in again if the token is rejecte
 POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
 LOCKED: Final = "the namespace is locked; retry later"
 DEPOSED: Final = "this node is no longer active; retry"
-_NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
+NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
 
 
 class NodeState(NamedTuple):
@@ -69,4 +69,4 @@ def find_end_reason(initial: NodeState, current: NodeState) -> str:
     """Return why watches at this node must end, or "" if they may continue."""
     if current.era != initial.era:
         return RESTORED
-    return _NO_QUORUM if current.is_cut_off else ""
+    return NO_QUORUM if current.is_cut_off else ""

@@ -3,8 +3,8 @@
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 from strongroom_node.sdk.concurrency.pacing import Pacer
@@ -14,9 +14,12 @@ from strongroom_node.watch.protocol import SEALED, UNREADABLE, NodeState, Result
 from strongroom_storage.errors import StorageError
 
 WATCHES_MAX: Final = 4096
-"""Maximum watches per node: half of a listener's connections, so that other clients can always connect."""
+"""Maximum watches and event subscriptions per node: half of a listener's connections, so that others can connect."""
 
 WATCHES_PER_TOKEN_MAX: Final = 16
+
+SUBSCRIPTIONS_PER_TOKEN_MAX: Final = 1024
+"""Vault Secrets Operator subscribes once for each secret, and shares a token between them."""
 
 PATH_CHARACTERS_MAX: Final = 64 << 20
 """Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
@@ -101,6 +104,8 @@ class WatchRegistry:
         """Create an empty registry, which rejects watches until `run` starts."""
         self._watches: dict[asyncio.Task[Any], Watch] = {}
         self._count_by_token: Counter[str] = Counter()
+        self._subscriptions_by_token: Counter[str] = Counter()
+        self._subscription_count = 0
         self._size = 0
         self._count_by_tenant: Counter[str] = Counter()
         self._size_by_tenant: Counter[str] = Counter()
@@ -121,15 +126,13 @@ class WatchRegistry:
         """Register a watch for the current task. Raises TooManyRequests or Unavailable."""
         if self._get_node_state is None:
             raise Unavailable(SEALED)
-        if len(self) >= WATCHES_MAX:
+        if len(self) + self._subscription_count >= WATCHES_MAX:
             raise TooManyRequests(f"{WATCHES_MAX} watches are open at this node; poll the paths instead")
         if self._count_by_token[watch.token] >= WATCHES_PER_TOKEN_MAX:
             raise TooManyRequests(f"{WATCHES_PER_TOKEN_MAX} watches of this token are open; put more paths in each")
         if self._size + watch.size > PATH_CHARACTERS_MAX:
             raise TooManyRequests("the paths watched at this node have reached their size limit; poll them instead")
-        if watch.tenant:
-            self._require_share(watch, watch.tenant, TENANT_SHARE, "this top-level namespace and its descendants")
-            self._require_share(watch, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root")
+        self._require_shares(watch.tenant, watch.size)
         watch.task = asyncio.current_task()
         if watch.task is None:
             raise Unavailable("only a task can wait")
@@ -137,17 +140,43 @@ class WatchRegistry:
         self._watches[watch.task] = watch
         self._count_by_token[watch.token] += 1
         self._size += watch.size
-        self._count_for_tenant(watch, 1)
+        self._count_for_tenant(watch.tenant, watch.size, 1)
 
-    def _require_share(self, watch: Watch, tenant: str, share: float, subject: str) -> None:
+    @contextmanager
+    def reserve_subscription(self, token: str, tenant: str) -> Iterator[None]:
+        """Hold the slot of an event subscription, whose arguments are as for `Watch`. Raises TooManyRequests."""
+        if len(self) + self._subscription_count >= WATCHES_MAX:
+            raise TooManyRequests(f"{WATCHES_MAX} watches and subscriptions are open at this node; use another node")
+        if self._subscriptions_by_token[token] >= SUBSCRIPTIONS_PER_TOKEN_MAX:
+            raise TooManyRequests(f"{SUBSCRIPTIONS_PER_TOKEN_MAX} subscriptions of this token are open at this node")
+        self._require_shares(tenant, 0)
+        self._count_subscription(token, tenant, 1)
+        try:
+            yield
+        finally:
+            self._count_subscription(token, tenant, -1)
+
+    def _count_subscription(self, token: str, tenant: str, change: int) -> None:
+        self._subscription_count += change
+        self._count_for_tenant(tenant, 0, change)
+        self._subscriptions_by_token[token] += change
+        if not self._subscriptions_by_token[token]:
+            del self._subscriptions_by_token[token]
+
+    def _require_shares(self, tenant: str, size: int) -> None:
+        if tenant:
+            self._require_share(size, tenant, TENANT_SHARE, "this top-level namespace and its descendants")
+            self._require_share(size, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root")
+
+    def _require_share(self, size: int, tenant: str, share: float, subject: str) -> None:
         has_slot = self._count_by_tenant[tenant] < WATCHES_MAX * share
-        if not has_slot or self._size_by_tenant[tenant] + watch.size > PATH_CHARACTERS_MAX * share:
+        if not has_slot or self._size_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
             raise TooManyRequests(f"{subject} have used their share of this node's watches; poll the paths instead")
 
-    def _count_for_tenant(self, watch: Watch, change: int) -> None:
-        for tenant in (watch.tenant, _ALL_TENANTS) if watch.tenant else ():
+    def _count_for_tenant(self, own_tenant: str, size: int, change: int) -> None:
+        for tenant in (own_tenant, _ALL_TENANTS) if own_tenant else ():
             self._count_by_tenant[tenant] += change
-            self._size_by_tenant[tenant] += change * watch.size
+            self._size_by_tenant[tenant] += change * size
             if not self._count_by_tenant[tenant]:
                 del self._count_by_tenant[tenant], self._size_by_tenant[tenant]
 
@@ -158,7 +187,7 @@ class WatchRegistry:
             return
         watch.complete(build_empty_result())
         self._size -= watch.size
-        self._count_for_tenant(watch, -1)
+        self._count_for_tenant(watch.tenant, watch.size, -1)
         self._count_by_token[watch.token] -= 1
         if not self._count_by_token[watch.token]:
             del self._count_by_token[watch.token]

@@ -56,6 +56,9 @@ _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path
 _TENANT_STREAMING_SUFFIXES: Final = tuple(f"/sys/{path.pattern}" for path in TENANT_PATHS if path.streams)
 """The suffixes of such URLs if they start with a namespace."""
 
+(_STREAMING_INFIX,) = (f"/sys/{path.pattern.partition('{')[0]}" for path in PATHS if path.streams and path.captures)
+"""What precedes the placeholder in the only such URL that has one. Every request is searched for it."""
+
 AUDIT_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
 
@@ -192,7 +195,8 @@ class WorkerResponder(Responder):
         """Start handling a request. Relay the connection to the core process for a path that declares `streams`."""
         path = head.target.partition("?")[0]
         if path in _STREAMING_TARGETS or (
-            path.endswith(_TENANT_STREAMING_SUFFIXES) and self._is_tenant_stream(head, path)
+            (path.endswith(_TENANT_STREAMING_SUFFIXES) or _STREAMING_INFIX in path)
+            and self._is_tenant_stream(head, path)
         ):
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
@@ -211,7 +215,7 @@ class WorkerResponder(Responder):
             _, relative = self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))
         except (NotFound, StorageError):  # the pipeline reports it
             return False
-        return f"/{relative}" in _TENANT_STREAMING_SUFFIXES
+        return f"/{relative}" in _TENANT_STREAMING_SUFFIXES or f"/{relative}".startswith(_STREAMING_INFIX)
 
     async def _pass_through(self, connection: HTTPConnection, received: bytes) -> EncodedResponse:
         own_socket, core_socket = create_socket_pair(socket.SOCK_STREAM)

@@ -1,20 +1,11 @@
 """The event log returns committed events in order, and reports a position that it cannot continue from."""
 
 import pytest
-from support.harness.node import running_node
 
 from strongroom_node.events import log as log_module
 from strongroom_node.events.event import generate_event_id
 from strongroom_node.events.log import EventsLost
 from strongroom_node.sdk.errors import BadRequest
-
-
-@pytest.fixture
-async def node():
-    async with running_node() as node:
-        node.log = node.core.components.node.event_log
-        node.events = node.core.components.events
-        yield node
 
 
 def read_types(node, position):

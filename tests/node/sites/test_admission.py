@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.catalog import list_paths, mount_everything
+from support.harness.clients.subscriber import subscribe
 from support.harness.inline_auth import build_inline_headers
 from support.harness.namespaces import ask_in
 
@@ -155,6 +156,23 @@ async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
         chunks.close()
         assert min(offsets) <= json.loads(body)["data"]["changed"]["kv/data/a"] < 2**53
     assert min(offsets) >= 2**40
+
+
+async def test_subscriber_resumes_on_a_secondary_until_that_is_stale(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    async with subscribe(west.address, east.token) as subscriber:  # redirected, because only the primary can record
+        await east.request("update", "kv/data/a", data={"a": "b"})
+        assert await subscriber.receive_path() == "kv/data/a"
+    await east.request("update", "kv/data/b", data={"a": "b"})
+    await pair.converge(east, west)
+    async with subscribe(west.address, east.token, after=subscriber.position) as subscriber:
+        metadata = (await subscriber.receive())["data"]["event"]["metadata"]
+        assert await west.read(metadata["data_path"], headers={"X-Vault-Index": metadata["vault_index"]})
+        assert metadata["path"] == "kv/data/b"
+        await pair.partition()
+        west.core.replication.context.current_at -= 3600
+        assert await subscriber.expect_close() == 1013
 
 
 async def test_reads_on_a_secondary_are_counted_by_the_primary(pair):

@@ -13,7 +13,7 @@ from strongroom_client.response import Response
 from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import TokenRenewer
-from strongroom_client.transports.async_transport import ResponseStream
+from strongroom_client.transports.async_transport import WEBSOCKET_UPGRADE, ResponseStream
 from strongroom_node.agent.config.schema import APIProxyConfig
 from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.proxy.cache import ResponseCache
@@ -35,6 +35,8 @@ _STREAMED_ROUTES: Final = frozenset(
     }
 )
 """These responses are endless or large, and hold no token. All others are read completely and then redacted."""
+
+_SUBSCRIBE_INFIX: Final = "/sys/events/subscribe/"
 
 _log: Final = structlog.get_logger("agent.proxy")
 
@@ -98,7 +100,16 @@ class APIProxy:
     async def _send(self, request: ProxyRequest, cleanup: AsyncExitStack, auto_token: str) -> Response | ResponseStream:
         if (request.method, request.path) in _STREAMED_ROUTES:
             return await cleanup.enter_async_context(self._upstream.open_stream(request))
-        if self._cache is None:
+        is_websocket = request.get_header("Upgrade").lower() == "websocket" and _SUBSCRIBE_INFIX in request.path
+        request = request.with_header("Upgrade", "")
+        if is_websocket:
+            stream = await cleanup.enter_async_context(
+                self._upstream.open_stream(request.with_header(*WEBSOCKET_UPGRADE))
+            )
+            if stream.status == 101:
+                return stream
+            response = await stream.read()
+        elif self._cache is None:
             response = await self._upstream.send(request)
         else:
             response = await self._cache.send(request, self._upstream.send)

@@ -30,6 +30,7 @@ Handler = Callable[[ProxyRequest, AsyncExitStack], Awaitable[Response | Response
 _HOP_BY_HOP_HEADERS: Final = frozenset({"connection", "content-length", "keep-alive", "trailer", "transfer-encoding"})
 _REASONS: Final = {status.value: status.phrase for status in HTTPStatus}
 _CLOSE: Final = ("Connection", "close")
+_UPGRADE: Final = ("Connection", "Upgrade")
 
 
 class _RequestInvalid(Exception):
@@ -124,8 +125,10 @@ class ClientConnection:
 
     async def _send_stream(self, stream: ResponseStream) -> None:
         """Relay a response as it arrives, and stop when the client disconnects, so that the server frees its slot."""
-        await self._send(self._build_head(stream.status, stream.header_pairs, [_CLOSE]))
-        relay, disconnect = asyncio.create_task(self._relay(stream)), asyncio.create_task(self._discard_input())
+        is_upgrade = stream.status == 101
+        await self._send(self._build_head(stream.status, stream.header_pairs, [_UPGRADE if is_upgrade else _CLOSE]))
+        relay = asyncio.create_task(self._relay_upgraded(stream) if is_upgrade else self._relay(stream))
+        disconnect = asyncio.create_task(self._relay_input(stream) if is_upgrade else self._discard_input())
         try:
             await asyncio.wait((relay, disconnect), return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -140,13 +143,22 @@ class ClientConnection:
             await self._send(h11.Data(data=chunk))
         await self._send(h11.EndOfMessage())
 
+    async def _relay_upgraded(self, stream: ResponseStream) -> None:
+        async for chunk in stream:
+            await self._write(chunk)
+
+    async def _relay_input(self, stream: ResponseStream) -> None:
+        await stream.write(self._protocol.trailing_data[0])
+        while chunk := await self._reader.read(READ_BYTES):
+            await stream.write(chunk)
+
     async def _discard_input(self) -> None:
         while await self._reader.read(READ_BYTES):
             pass
 
     def _build_head(
         self, status: int, headers: Iterable[tuple[str, str]], framing: Iterable[tuple[str, str]]
-    ) -> h11.Response:
+    ) -> h11.Response | h11.InformationalResponse:
         layers = (
             self._config.custom_response_headers.get(key, {}) for key in ("default", f"{status // 100}xx", f"{status}")
         )
@@ -156,9 +168,13 @@ class ClientConnection:
         if not any(name.lower() == "date" for name, _ in pairs):
             pairs.append(("Date", time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime())))
         encoded = [(name.encode(), value.strip().encode("latin-1", "replace")) for name, value in (*pairs, *framing)]
-        return h11.Response(status_code=status, headers=encoded, reason=_REASONS.get(status, ""))
+        head_type = h11.InformationalResponse if status == 101 else h11.Response
+        return head_type(status_code=status, headers=encoded, reason=_REASONS.get(status, ""))
 
     async def _send(self, *events: h11.Event) -> None:
-        self._writer.write(b"".join(self._protocol.send(event) or b"" for event in events))
+        await self._write(b"".join(self._protocol.send(event) or b"" for event in events))
+
+    async def _write(self, data: bytes) -> None:
+        self._writer.write(data)
         async with asyncio.timeout(self._config.http_write_timeout or WRITE_TIMEOUT_SECONDS):
             await self._writer.drain()

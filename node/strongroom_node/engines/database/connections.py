@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.database.address import HOST_FIELDS, parse_address
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, DatabaseEngine
+from strongroom_node.engines.database.events import emit_events, send_events
 from strongroom_node.engines.database.external.details import describe_details
 from strongroom_node.engines.database.external_connections import (
     initialize_connection,
@@ -269,6 +270,7 @@ async def _write_external(
 def _put_connection(engine: DatabaseEngine, tx: Transaction, name: str, before: Config | None, config: Config) -> None:
     """Write a connection, and schedule the rotation of its root password."""
     CONFIGS.put(tx, name, before, config)
+    emit_events(engine, tx, name, "config-write")
     if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
         now = engine.system.now()
         next_rotation = config.rotation_times.compute_after_step(config.root, now)
@@ -346,6 +348,7 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
         if before is not None:
             CONFIGS.put(tx, name, before, None)
             engine.system.schedule(tx, ROTATE.name, name, 0)
+            emit_events(engine, tx, name, "config-delete")
     await tx.commit()
     if before is not None and before.is_external:
         engine.evict_connection(name)
@@ -357,6 +360,7 @@ async def _reset_connection(engine: DatabaseEngine, request: Request) -> Respons
     engine.get_config(CONFIGS.key(request), include_deleted=True)
     engine.evict_connection(CONFIGS.key(request))
     await engine.system.retry_removals(CONFIGS.key(request))
+    await send_events(engine, CONFIGS.key(request), "reset")
     return None
 
 
@@ -368,6 +372,8 @@ async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) ->
     for name in names:
         engine.evict_connection(name)
         await engine.system.retry_removals(name)
+    if names:
+        await send_events(engine, kind, "reload")
     return Response(data={"connections": names, "count": len(names)})
 
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 from strongroom_node.engines.database import external_users
 from strongroom_node.engines.database.database import REVOCATION_TIMEOUT_SECONDS, Database
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.events import emit_events
 from strongroom_node.engines.database.plugins.port import (
     PluginWithUserDatabases,
     StatementRejected,
@@ -118,7 +119,9 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, name: str
     )
     await _create_user(database, creation, partial(_build_creation, engine, database, role, values, verifier), mark)
     secret.internal.pop("mark", None)
-    response = await intent.settle({"password": password, "username": username})
+    response = await intent.settle(
+        {"password": password, "username": username}, lambda tx: emit_events(engine, tx, name, "creds-create")
+    )
     if await engine.uses_scram_verifier(database):
         engine.precompute_next_password()
     return response

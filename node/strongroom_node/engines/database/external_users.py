@@ -9,6 +9,7 @@ from typing import Any
 import structlog
 
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.events import emit_events
 from strongroom_node.engines.database.external import messages
 from strongroom_node.engines.database.external.client import ExternalDatabase
 from strongroom_node.engines.database.external.credential_types import (
@@ -93,6 +94,7 @@ async def _create_user(
         if CONFIGS.get(tx, connection) is None:  # deleted concurrently, and not retained to revoke this user
             raise BadRequest(f'the connection "{connection}" was deleted')
         tx.put(build_user_key(connection, username), intent.lease_id.encode())
+        emit_events(engine, tx, secret.internal["role"], "creds-create")
 
     try:
         return await intent.settle({**data, "username": username}, record_user)

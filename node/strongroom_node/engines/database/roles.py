@@ -1,12 +1,12 @@
 """Roles for dynamic credentials."""
 
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.events import emit_events
 from strongroom_node.engines.database.external.credential_types import validate_key_settings
 from strongroom_node.engines.database.external.details import list_credential_types
 from strongroom_node.engines.database.plugins import registry
@@ -106,9 +106,24 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         warnings.append(warning)
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
-    await ROLES.change(engine, request, partial(_build_role, engine))
+    name = ROLES.key(request)
+    with engine.view.transaction() as tx:
+        before = ROLES.get(tx, name)
+        ROLES.put(tx, name, before, _build_role(engine, before, request))
+        emit_events(engine, tx, name, "role-create" if before is None else "role-update")
+    await tx.commit()
     await engine.system.retry_removals(role.db_name)
     return build_empty_response("; ".join(warnings)) if warnings else None
+
+
+async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
+    name = ROLES.key(request)
+    with engine.view.transaction() as tx:
+        if (before := ROLES.get(tx, name)) is not None:
+            ROLES.put(tx, name, before, None)
+            emit_events(engine, tx, name, "role-delete")
+    await tx.commit()
+    return None
 
 
 def _validate_and_list_warnings(name: str, role: Role, config: Config | None) -> list[str]:
@@ -141,6 +156,7 @@ PATHS = ROLES.paths(
     fields=FIELDS,
     describe=describe_role,
     write=_write,
+    delete=_delete,
     has_create=True,
     works_on_hold=True,
     help="Manage roles for dynamic credentials.",

@@ -4,6 +4,7 @@ from functools import partial
 from typing import Final
 
 from strongroom_node.engines.database.engine import DatabaseEngine
+from strongroom_node.engines.database.events import emit_events, report_failure
 from strongroom_node.engines.database.external_rotation import rotate_root
 from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import CONFIGS
@@ -19,12 +20,18 @@ from strongroom_node.sdk.tasks import TaskType
 ROTATE_AFTER_READ_SECONDS: Final = 3600.0
 """A root password is rotated this long after an operator reads it."""
 
-SCHEDULER: Final = RotationScheduler("rotate-root", CONFIGS, noun="connection", get_system=lambda name, _config: name)
+SCHEDULER: Final = RotationScheduler(
+    "rotate-root",
+    CONFIGS,
+    noun="connection",
+    get_system=lambda name, _config: name,
+    on_rotated=lambda engine, tx, name: emit_events(engine, tx, name, "rotate-root"),
+)
 
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
     """Rotate the password, and return a warning or ""."""
-    async with SCHEDULER.get_lock(engine, name):
+    async with SCHEDULER.get_lock(engine, name), report_failure(engine, name, "rotate-root-fail"):
         config = CONFIGS.get(engine.view, name)
         if config is None:
             return ""

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import ConnectionNotConfigured, DatabaseEngine
+from strongroom_node.engines.database.events import emit_events, report_failure
 from strongroom_node.engines.database.external_rotation import rotate_static_role
 from strongroom_node.engines.database.password_rotation import PasswordRotation, RotationOutcomeUnknown
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
@@ -59,7 +60,13 @@ GROUPS_LISTED_MAX: Final = 8
 DISALLOWED_RETRY_SECONDS: Final = 3600.0
 """Retry interval for a role that its connection no longer allows, or whose connection was deleted."""
 
-SCHEDULER: Final = RotationScheduler("rotate-role", STATIC, noun="role", get_system=lambda _name, role: role.db_name)
+SCHEDULER: Final = RotationScheduler(
+    "rotate-role",
+    STATIC,
+    noun="role",
+    get_system=lambda _name, role: role.db_name,
+    on_rotated=lambda engine, tx, name: emit_events(engine, tx, name, "static-creds-create", "rotate"),
+)
 
 _log = structlog.get_logger("database")
 
@@ -123,6 +130,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
                 role, passwords=Passwords(given=account, other=other, changed_at=0.0 if needs_initial_rotation else now)
             )
         SCHEDULER.put(engine, tx, name, role)
+        emit_events(engine, tx, name, "static-role-create" if before is None else "static-role-update")
     await tx.commit()
     if needs_initial_rotation:
         try:
@@ -130,7 +138,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except RotationOutcomeUnknown:
             raise
         except BadRequest as error:
-            await SCHEDULER.replace_existing(engine, name, before)  # the database is unchanged
+            await _replace_existing(engine, name, before)  # the database is unchanged
             raise BadRequest(format_multierror("; ".join(error.messages))) from None
     if is_new and role.second_username and database is not None:
         warnings.append(await _warn_if_memberships_differ(database, role))
@@ -158,8 +166,17 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The database user is not changed."""
-    await SCHEDULER.replace_existing(engine, STATIC.key(request), None)
+    await _replace_existing(engine, STATIC.key(request), None)
     return None
+
+
+async def _replace_existing(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
+    """Delete a role or revert its write, if it still exists."""
+    with engine.view.transaction() as tx:
+        if STATIC.get(tx, name) is not None:
+            SCHEDULER.put(engine, tx, name, role)
+            emit_events(engine, tx, name, "static-role-delete" if role is None else "static-role-update")
+    await tx.commit()
 
 
 # --- rotations
@@ -167,7 +184,10 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
     """Rotate a role's password, and return a warning or "". Raises BadRequest if the database rejects it."""
-    async with SCHEDULER.get_lock(engine, name):
+    async with (
+        SCHEDULER.get_lock(engine, name),
+        report_failure(engine, name, "static-creds-create-fail", "rotate-fail"),
+    ):
         role = STATIC.get(engine.view, name)
         if role is None:
             return ""

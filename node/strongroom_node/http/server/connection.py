@@ -5,7 +5,7 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.http.errors import INTERNAL_ERROR, TIMED_OUT, WireError, get_error_headers
-from strongroom_node.http.response import build_error_response, serialize_response
+from strongroom_node.http.response import build_error_response, serialize_head, serialize_response
 from strongroom_node.http.server.chunked_writer import send_stream
 from strongroom_node.http.server.client_certificates import get_peer_certificates
 from strongroom_node.http.wire import states
@@ -13,7 +13,7 @@ from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.http.wire.messages import MessageReader
 from strongroom_node.http.wire.transfer_rate import TransferRate
 from strongroom_node.http.wire.upload import IncomingUpload
-from strongroom_node.sdk.response import EncodedResponse
+from strongroom_node.sdk.response import ChunkedBody, EncodedResponse
 
 if TYPE_CHECKING:
     from strongroom_node.http.server.listener import Listener
@@ -277,12 +277,35 @@ class HTTPConnection(asyncio.Protocol):
         should_close = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
         if self.state >= states.RELAYING or self.transport.is_closing():
             chunks.close()
+        elif response.status == 101:
+            await self._serve_websocket(response, chunks)
         elif await send_stream(self, head, response, chunks, self._listener, should_close=should_close):
             if should_close:
                 self.close()
             else:
                 self.state = states.RESPONSE_SENT[self.state]
                 self._set_deadline(self._listener.settings.timeouts.idle)
+
+    async def _serve_websocket(self, response: EncodedResponse, frames: ChunkedBody) -> None:
+        """Complete the upgrade, and give the transport to a WebSocket until that closes."""
+        from strongroom_node.http.server.websocket import WebSocketConnection  # noqa: PLC0415 -- loads wsproto
+
+        listener, transport, websocket = self._listener, self.transport, WebSocketConnection(self.transport)
+        try:
+            if self.has_ended or self.stalled is not None or self.state is not states.RESPONDING:
+                return  # the client is not waiting for the handshake to complete
+            self.flush()
+            received, self.deadline = self.detach_transport(), 0.0
+            transport.set_protocol(websocket)
+            transport.resume_reading()
+            head = serialize_head(response, listener.static_headers[101], listener.date(), should_close=False)
+            transport.write(head + b"Connection: Upgrade\r\n\r\n")
+            websocket.data_received(received)
+            await websocket.serve(aiter(frames), lambda: listener.is_draining)
+        finally:
+            frames.close()
+            transport.abort()
+            self.connection_lost(None)
 
     def _send(self, head: RequestHead | None, response: EncodedResponse) -> None:
         """Write a response. If `head` is None, close the connection afterwards."""

@@ -25,7 +25,7 @@ class ConnectionState(IntEnum):
     RESPONDED = 4
     """The response is written. Its task must finish before the next request starts."""
     RELAYING = 5
-    """Another process serves this connection; this one only relays its bytes."""
+    """Another protocol has the transport: a relay to another process, or a WebSocket."""
     LINGERING = 6
     """The final response is written. Further input is read and discarded for a while."""
     CLOSING = 7
@@ -54,6 +54,6 @@ UPLOAD_READ: Final[Transitions] = {UPLOADING: RESPONDING}
 
 # Termination. After a malformed request, the start of the next one is unknown.
 REQUEST_REJECTED: Final[Transitions] = {HEAD: LINGERING, BODY: LINGERING, UPLOADING: LINGERING}
-RELAY_STARTED: Final[Transitions] = {HEAD: RELAYING, BODY: RELAYING}
+RELAY_STARTED: Final[Transitions] = {HEAD: RELAYING, BODY: RELAYING, RESPONDING: RELAYING}
 CLOSED: Final[Transitions] = {state: DISCONNECTED if state is DISCONNECTED else CLOSING for state in ConnectionState}
 LOST: Final[Transitions] = dict.fromkeys(ConnectionState, DISCONNECTED)

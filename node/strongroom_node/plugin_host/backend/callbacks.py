@@ -13,6 +13,7 @@ from strongroom_node.plugin_host.messages import Callbacks, NumberMessage, TextM
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
+from strongroom_node.sdk.parsing.protobuf_struct import Struct, decode_struct
 from strongroom_storage.transaction import Transaction
 
 
@@ -48,6 +49,7 @@ class MountCallbacks:
             "/pb.SystemView/GroupsForEntity": (TextMessage, self._list_groups),
             "/pb.SystemView/GeneratePasswordFromPolicy": (TextMessage, self._generate_password),
             "/pb.SystemView/ResponseWrapData": (messages.WrapDataArgs, self._wrap_data),
+            "/pb.Events/SendEvent": (messages.SendEventArgs, self._send_event),
         }
 
     def _require_alive(self) -> None:
@@ -82,6 +84,16 @@ class MountCallbacks:
         self._require_alive()
         tx = self.request_contexts[-1].run(submit) if self.request_contexts else submit()
         await tx.commit()
+        return Empty()
+
+    # --- events
+
+    async def _send_event(self, arguments: messages.SendEventArgs) -> Empty:
+        """Commit an event. Its ID is replaced with ours, which is a position in the event log."""
+        self._require_alive()
+        event = arguments.event or messages.EventData()
+        metadata = decode_struct(event.metadata or Struct())
+        await self._system.events.send(arguments.event_type, metadata, entity_ids=event.entity_ids, note=event.note)
         return Empty()
 
     # --- system view

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
+from strongroom_node.sdk.parsing.protobuf_struct import Struct
 
 NANOSECONDS: Final = 10**9
 
@@ -280,3 +281,21 @@ class GroupsReply:
     """The reply of `GroupsForEntity`."""
 
     groups: Annotated[list[PluginGroup], 1] = field(default_factory=list)
+
+
+@dataclass(repr=False)
+class EventData:
+    """The content of an event."""
+
+    id: Annotated[str, 1] = ""
+    metadata: Annotated[Struct | None, 2] = None
+    entity_ids: Annotated[list[str], 3] = field(default_factory=list)
+    note: Annotated[str, 4] = ""
+
+
+@dataclass(repr=False)
+class SendEventArgs:
+    """An event that a plugin emits."""
+
+    event_type: Annotated[str, 1] = ""
+    event: Annotated[EventData | None, 2] = None

@@ -142,8 +142,13 @@ class RotationScheduler(Generic[R]):
         *,
         noun: str,
         get_system: Callable[[str, R], str] = lambda _name, _record: "",
+        on_rotated: Callable[[Engine, Transaction, str], None] | None = None,
     ) -> None:
-        """Declare the tasks. `noun` names a record in errors; `get_system` returns its external system's name."""
+        """Declare the tasks. `noun` names a record in errors; `get_system` returns its external system's name.
+
+        `on_rotated` receives a record's name, in the transaction that changes the credentials that clients read.
+        """
+        self._on_rotated = on_rotated
         self.task = task
         self._records = records
         self._noun = noun
@@ -185,6 +190,8 @@ class RotationScheduler(Generic[R]):
                 raise Unavailable(f"the {self._noun} was modified concurrently")
             changed = current.with_rotation_step(after)
             self._records.put(tx, key, current, changed)
+            if self._on_rotated is not None and after.given != before.given:
+                self._on_rotated(engine, tx, name)
             if not is_task:
                 due_time = changed.rotation_times.compute_after_step(after, engine.system.now())
                 engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, changed))

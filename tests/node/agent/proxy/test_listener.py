@@ -6,8 +6,12 @@ import stat
 
 import pytest
 import trustme
+from aiohttp import WSServerHandshakeError
 from support.fakes.scripted_http import respond
 from support.harness.clients.agents import running_agent
+from support.harness.clients.subscriber import subscribe
+from support.harness.edge import edge
+from support.harness.node import running_node
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 from support.servers.proxies import ProxyClient, build_listener, running_proxy
@@ -171,3 +175,18 @@ async def test_a_stream_is_relayed_unbuffered_and_closes_when_its_client_disconn
         await reader.readuntil(b"first")
         writer.close()
         await wait_until(lambda: disconnected)
+
+
+async def test_event_subscription_passes_through_in_both_directions(app):
+    async with (
+        running_node() as node,
+        edge(node.core) as server,
+        running_proxy(app, address=f"http://127.0.0.1:{server.listener.port}") as proxy,
+    ):
+        with pytest.raises(WSServerHandshakeError, match="403"):
+            await subscribe(proxy.address, "invalid").__aenter__()
+        async with subscribe(proxy.address, "root") as subscriber:
+            await node.request("update", "secret/data/app", data={"a": "b"})
+            assert await subscriber.receive_path() == "secret/data/app"
+            await subscriber.websocket.send_str("not accepted")
+            assert await subscriber.expect_close() == 1003

@@ -15,6 +15,7 @@ from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_node.sdk.parsing.protobuf_messages import Empty, encode_message, parse_message
+from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_struct
 
 CONNECTION = {"plugin_name": "fake", "username": "root", "password": "first", "allowed_roles": "*", "server": "one"}
 
@@ -29,10 +30,10 @@ class FakeInstance:
         name, users = method.removeprefix(messages.SERVICE), self.database.users
         message, reply = parse_message(type(message), encode_message(message)), Empty()
         if name == "Initialize":
-            self.config = messages.decode_struct(message.config)
+            self.config = decode_struct(message.config)
             self.database.configs.append(self.config)
             types = {"supported_credential_types": ["password", "client_certificate"]}
-            reply = messages.Initialization(messages.encode_struct(self.config | types))
+            reply = messages.Initialization(encode_struct(self.config | types))
         if self.database.is_down or users["root"] != self.config.get("password"):
             raise reject(f"cannot log in with {self.config.get('password')}")
         if name == "NewUser":

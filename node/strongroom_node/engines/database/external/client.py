@@ -11,6 +11,7 @@ from strongroom_node.plugin_host.errors import PluginCallRejected
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable
 from strongroom_node.sdk.external_plugins import PluginChannel
+from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_struct
 
 T = TypeVar("T")
 
@@ -103,14 +104,14 @@ class ExternalDatabase:
 
     async def _initialize(self, password: str | None, *, verify: bool) -> tuple[PluginChannel, dict[str, Any]]:
         details = build_details(self.config, password)
-        request = messages.Initialization(messages.encode_struct(details), verify)
+        request = messages.Initialization(encode_struct(details), verify)
         channel = await self._open_plugin()
         try:
             reply = await self._send(channel, "Initialize", request, messages.Initialization, [password or ""])
         except BaseException:
             await channel.close()
             raise
-        return channel, (reply.config and messages.decode_struct(reply.config)) or details
+        return channel, (reply.config and decode_struct(reply.config)) or details
 
     async def _send(
         self, channel: PluginChannel, method: str, message: Any, reply_type: type[T], secrets: Sequence[str]

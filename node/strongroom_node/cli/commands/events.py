@@ -1,0 +1,142 @@
+"""`events subscribe`: print events, and resume after a disconnect without missing or repeating one."""
+
+import base64
+import http.client
+import json
+import secrets
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from typing import Final
+
+from wsproto import events as websocket_events
+from wsproto.connection import Connection, ConnectionType
+from wsproto.utilities import LocalProtocolError, generate_accept_token
+
+from strongroom_client.errors import APIError, ClientError, ConnectionFailed
+from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import CommandFailed
+from strongroom_node.cli.flags import Flag
+
+SILENCE_SECONDS_MAX: Final = 45.0
+"""The server pings every 15 seconds."""
+
+RETRY_SECONDS: Final = 0.5
+RETRIES_MAX: Final = 120
+"""Consecutive failures before the command gives up: a minute, which covers a failover or a restart."""
+
+_POSITION_HEADER: Final = "X-Strongroom-Event-Position"
+_FINAL_CLOSE_CODES: Final = frozenset({4403, 4410})
+"""The token has lost its access, or the position is lost."""
+
+_READ_BYTES: Final = 64 << 10
+
+
+class _Interrupted(Exception):
+    """The subscription has ended, but can be resumed."""
+
+
+class _Subscriber:
+    """Subscribes repeatedly, each time after the last event or ping that it received."""
+
+    def __init__(self, client: SyncClient, event_type: str, query: dict[str, str], position: str) -> None:
+        self.position = position
+        self.failure_count = 0
+        self.has_connected = False
+        self._client = client
+        self._path = f"sys/events/subscribe/{event_type}"
+        self._query = query
+
+    def iter_events(self) -> Iterator[str]:
+        """Yield the events of one connection. Always ends with _Interrupted, CommandFailed or ClientError."""
+        key = base64.b64encode(secrets.token_bytes(16))
+        headers = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": key.decode()}
+        query = {**self._query, "after": self.position} if self.position else self._query
+        connection, response = self._client.upgrade(self._path, query, headers, SILENCE_SECONDS_MAX)
+        with closing(connection), response:
+            if response.headers.get("Sec-WebSocket-Accept", "").encode() != generate_accept_token(key):
+                raise CommandFailed("Error subscribing: the server did not accept the WebSocket")
+            self.position = response.headers.get(_POSITION_HEADER, "")
+            self.has_connected, self.failure_count = True, 0
+            yield from self._iter_messages(connection.sock, response)
+
+    def _iter_messages(self, sock: socket.socket, response: http.client.HTTPResponse) -> Iterator[str]:
+        websocket, message = Connection(ConnectionType.CLIENT), ""
+        while True:
+            try:
+                websocket.receive_data(response.fp.read1(_READ_BYTES) or None)
+            except OSError as error:
+                raise _Interrupted(str(error)) from error
+            for event in websocket.events():
+                if isinstance(event, websocket_events.TextMessage):
+                    message += event.data
+                    if event.message_finished:
+                        yield message
+                        # A server that sent no position, such as Vault, cannot resume.
+                        self.position, message = self.position and json.loads(message)["id"], ""
+                elif isinstance(event, websocket_events.Ping):
+                    self.position = self.position and event.payload.decode(errors="replace")
+                    _reply(sock, websocket, event.response())
+                elif isinstance(event, websocket_events.CloseConnection):
+                    _reply(sock, websocket, websocket_events.CloseConnection(1000))
+                    reason = event.reason or "the connection was closed"
+                    if event.code in _FINAL_CLOSE_CODES:
+                        raise CommandFailed(f"The subscription has ended: {reason}")
+                    raise _Interrupted(reason)
+
+
+def _reply(sock: socket.socket, websocket: Connection, event: websocket_events.Event) -> None:
+    """Send a control frame if that is still possible. The next read reports a broken connection."""
+    with suppress(OSError, LocalProtocolError):
+        sock.sendall(websocket.send(event))
+
+
+def _is_temporary(error: Exception) -> bool:
+    if isinstance(error, APIError):
+        return error.status >= 500 or error.status == 429
+    return isinstance(error, _Interrupted) or (isinstance(error, ConnectionFailed) and error.is_retryable)
+
+
+def _subscribe(context: Context) -> int:
+    flags, streams = context.flags, context.streams
+    query = {
+        "json": "true",
+        "filter": flags.get_string("filter"),
+        "namespaces": ",".join(flags.get_list("namespaces")),
+    }
+    query = {name: value for name, value in query.items() if value}
+    subscriber = _Subscriber(context.create_client(), context.arguments[0], query, flags.get_string("after"))
+    while True:
+        try:
+            for message in subscriber.iter_events():
+                streams.print_line(message.rstrip("\n"))
+                streams.flush()
+        except DryRun:
+            raise
+        except (ClientError, _Interrupted) as error:
+            if not (subscriber.has_connected and subscriber.position and _is_temporary(error)):
+                raise CommandFailed(f"Error subscribing: {error}") from error
+            if subscriber.failure_count >= RETRIES_MAX:
+                raise CommandFailed(f"Error subscribing: {error}\nResume with -after={subscriber.position}") from error
+            if not subscriber.failure_count:
+                streams.print_stderr(f"Resuming after {subscriber.position}: {error}")
+            subscriber.failure_count += 1
+            time.sleep(RETRY_SECONDS)
+
+
+SUBSCRIBE: Final = Command(
+    "[options] TYPE",
+    "Prints the events of a type, in which * matches any characters, as one line of JSON each, until interrupted. "
+    "After a disconnect it resumes without missing or repeating an event, or else fails.",
+    _subscribe,
+    arguments_min=1,
+    arguments_max=1,
+    flags=(
+        Flag("after", "Start after the event with this id, instead of with the next event."),
+        Flag("filter", "Boolean expression that selects events, such as 'data_path == secret/data/app'."),
+        Flag("namespaces", "Descendant namespace to include, in which * matches any characters.", kind="strings"),
+    ),
+)

@@ -1,0 +1,29 @@
+"""Select events by type, namespace and filter. No I/O."""
+
+from collections.abc import Sequence
+
+from strongroom_node.events.event import Event
+from strongroom_node.events.filter import parse_filter
+from strongroom_node.sdk.parsing.globs import matches_any
+
+
+class EventSelector:
+    """The events that a consumer wants, regardless of what it may see."""
+
+    def __init__(self, types: Sequence[str], namespaces: Sequence[str], filter_text: str = "") -> None:
+        """Compile the selection. Raises BadRequest for an invalid filter.
+
+        In `types` and `namespaces`, `*` matches any characters. A namespace is its full path without the trailing
+        slash, and root is "".
+        """
+        self._types = tuple(types)
+        self._namespaces = tuple(namespaces)
+        self._filter = parse_filter(filter_text) if filter_text.strip() else None
+
+    def matches(self, event: Event) -> bool:
+        """Return whether the consumer wants an event."""
+        return (
+            matches_any(event.type, self._types)
+            and matches_any(event.namespace.rstrip("/"), self._namespaces)
+            and (self._filter is None or self._filter(event))
+        )

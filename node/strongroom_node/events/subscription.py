@@ -1,0 +1,132 @@
+"""One subscription: the stream of WebSocket frames for the events that a caller selects and may see."""
+
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractContextManager, ExitStack
+from typing import Final, Protocol
+
+from strongroom_node.events.event import Event
+from strongroom_node.events.feed import CachedEvent, EventFeed, FeedEnded
+from strongroom_node.events.formats import encode_json, encode_protobuf
+from strongroom_node.events.log import EventsLost
+from strongroom_node.events.selector import EventSelector
+from strongroom_node.policy.store import PolicyNotCompiled
+from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, RequestError
+from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_message_frame, encode_ping_frame
+from strongroom_node.watch.protocol import LOCKED, UNREADABLE
+from strongroom_storage.errors import StorageError
+
+TURN_SECONDS: Final = 0.00025
+"""A turn ends after this time, because a caller's filter and policies decide how long an event takes."""
+
+PING_TICKS: Final = 15
+"""Ticks between pings, which carry the position. Load balancers time out after about 30 s."""
+
+RETRY_LATER: Final = 1013
+ACCESS_ENDED: Final = 4403
+EVENTS_LOST: Final = 4410
+"""The close codes. Ours are 4000 plus the corresponding HTTP status."""
+
+LOST_MESSAGE: Final = "the events after this position are not available; read the current state and subscribe anew"
+
+
+class SubscriberAccess(Protocol):
+    """A caller's current permissions. Both checks raise PolicyNotCompiled until `compile_policies` has run."""
+
+    def require_subscription(self) -> None:
+        """Raise PermissionDenied or NamespaceLocked unless the caller could still subscribe."""
+
+    def is_event_allowed(self, event: Event) -> bool:
+        """Return whether the caller may see an event."""
+
+    async def compile_policies(self, event: Event | None) -> None:
+        """Compile what the checks need for the subscription, and for an event."""
+
+
+class Subscription:
+    """Implements `ChunkedBody`. `reserve` holds a slot while the stream runs, or raises TooManyRequests."""
+
+    def __init__(
+        self,
+        feed: EventFeed,
+        position: str,
+        selector: EventSelector,
+        access: SubscriberAccess,
+        reserve: Callable[[], AbstractContextManager[None]],
+        *,
+        is_json: bool,
+    ) -> None:
+        self._feed = feed
+        self._generation = feed.generation
+        self._position = position
+        self._selector = selector
+        self._access = access
+        self._reserve = reserve
+        self._is_json = is_json
+        self._checked_tick = self._pinged_tick = feed.tick_count
+        self._cleanup = ExitStack()
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        """Yield an empty chunk once a slot is reserved, then the frames of each turn, and finally a close frame."""
+        self._cleanup.enter_context(self._reserve())
+        yield b""
+        try:
+            while True:
+                await self._feed.wait_for_turn(self._position, self._generation)
+                yield await self._take_turn()
+        except EventsLost:
+            code, reason = EVENTS_LOST, LOST_MESSAGE
+        except PermissionDenied:
+            code, reason = ACCESS_ENDED, "permission denied: the token has ended, or may no longer subscribe"
+        except NamespaceLocked:
+            code, reason = RETRY_LATER, LOCKED
+        except FeedEnded as error:
+            code, reason = RETRY_LATER, str(error)
+        except (RequestError, StorageError):
+            code, reason = RETRY_LATER, UNREADABLE
+        yield encode_ping_frame(self._position.encode()) + encode_close_frame(code, reason)
+
+    def close(self) -> None:
+        """Release the slot."""
+        self._cleanup.close()
+
+    async def _take_turn(self) -> bytes:
+        """Return the next frames, and advance the position only if all of them are returned."""
+        position, tick = self._position, self._feed.tick_count
+        frames: list[bytes] = []
+        event: Event | None = None
+        deadline = time.perf_counter() + TURN_SECONDS
+        try:
+            if is_checked := tick != self._checked_tick:
+                self._access.require_subscription()
+                self._checked_tick = tick
+            while (cached := self._feed.get_next(position)) is not None:
+                event = cached.logged.event
+                if self._selector.matches(event):
+                    if not is_checked:  # before each delivery, so that no event follows a revocation
+                        self._access.require_subscription()
+                        is_checked = True
+                    if self._access.is_event_allowed(event):
+                        frames.append(self._get_frame(cached))
+                position = event.id
+                if time.perf_counter() >= deadline:
+                    break
+        except PolicyNotCompiled:
+            if not frames:
+                await self._access.compile_policies(event)
+        self._position = position
+        if tick - self._pinged_tick >= PING_TICKS:
+            self._pinged_tick = tick
+            frames.append(encode_ping_frame(position.encode()))
+        return b"".join(frames)
+
+    def _get_frame(self, cached: CachedEvent) -> bytes:
+        frame = cached.frames.get(self._is_json)
+        if frame is None:
+            cluster_id = self._feed.get_cluster_id()
+            frame = cached.frames[self._is_json] = encode_message_frame(
+                encode_json(cached.logged, cluster_id).decode() + "\n"  # Vault's CLI prints messages as they are
+                if self._is_json
+                else encode_protobuf(cached.logged, cluster_id)
+            )
+        return frame

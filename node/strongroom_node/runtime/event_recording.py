@@ -1,0 +1,26 @@
+"""Start the recording of events from any node."""
+
+from typing import Final
+
+from strongroom_node.events.log import EventLog
+from strongroom_node.ha.gateway import KIND, Gateway
+from strongroom_node.sdk.errors import Unavailable
+from strongroom_storage.errors import NotActive
+
+START_KIND: Final = "events-start"
+
+
+async def start_recording(log: EventLog, gateway: Gateway | None) -> None:
+    """Start recording, and return once this node has applied that.
+
+    A standby sends a message, because the subscription itself is a stream and cannot be forwarded.
+    """
+    try:
+        await log.start_recording()
+    except NotActive:
+        if gateway is None:
+            raise
+        await gateway.send({KIND: START_KIND}, b"")
+        await gateway.obtain_read_index()
+        if not log.is_recording:
+            raise Unavailable("the active node could not start recording events; retry") from None

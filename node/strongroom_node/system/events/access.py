@@ -1,0 +1,80 @@
+"""Decide which events a subscriber may see, by its current token and policies."""
+
+from contextlib import suppress
+
+from strongroom_node.core.components import Components
+from strongroom_node.core.links import DescendantAccess
+from strongroom_node.events.event import Event
+from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.store import PolicyNotCompiled
+from strongroom_node.sdk.errors import NamespaceLocked, NotFound, PermissionDenied
+from strongroom_node.sdk.parsing.cidr import is_address_allowed
+from strongroom_node.sdk.parsing.globs import matches_any
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.token import TokenEntry
+
+
+class TokenEventAccess:
+    """Implements `SubscriberAccess`. It retains no components, because their namespace may be evicted."""
+
+    def __init__(self, descendants: DescendantAccess, request: Request) -> None:
+        self._descendants = descendants
+        self._namespace_id = request.resolved_namespace.id
+        self._token = request.token
+        self._address = request.remote_address
+        self._path = request.path
+        self._parameters = request.data
+        self._fields = {} if request.declaration is None else request.declaration.fields
+
+    def require_subscription(self) -> None:
+        """Raise PermissionDenied or NamespaceLocked unless the caller could still subscribe."""
+        try:
+            with self._descendants.keep_open(self._namespace_id) as components:
+                acl = self._get_acl(components)
+        except NotFound:
+            raise PermissionDenied from None
+        if not acl.check(Operation.READ, self._path, self._parameters, fields=self._fields).allowed:
+            raise PermissionDenied
+
+    def is_event_allowed(self, event: Event) -> bool:
+        """Return whether the caller has `list`, and `subscribe` for the event's type, on the event's path."""
+        path = event.path
+        try:
+            with self._descendants.keep_open(event.namespace_id) as components:
+                acl = self._get_acl(components)
+                if acl.is_root or not path:
+                    return acl.is_root
+                spelling = components.router.find_spelling(path)
+        except (NotFound, NamespaceLocked, PermissionDenied):  # also for a namespace that is no descendant
+            return False
+        if spelling is not None:
+            if acl.list_slow_spellings(spelling):
+                raise PolicyNotCompiled
+            acl, path = acl.with_spelling(spelling), spelling.canonicalize(path)
+        decision = acl.check(Operation.LIST, path)
+        return decision.allowed and matches_any(event.type, decision.event_types)
+
+    async def compile_policies(self, event: Event | None) -> None:
+        """Compile what the checks need for the subscription, and for an event."""
+        await self._compile(self._namespace_id, self._path)
+        if event is not None:
+            await self._compile(event.namespace_id, event.path)
+
+    async def _compile(self, namespace_id: str, path: str) -> None:
+        with suppress(NotFound, PermissionDenied), self._descendants.keep_open(namespace_id) as components:
+            acl = await components.acl_resolver.load_acl(*self._authenticate(components))
+            if (spelling := components.router.find_spelling(path)) is not None:
+                await components.acl_resolver.load_spelling(acl, spelling)
+
+    def _get_acl(self, components: Components) -> ACL:
+        components.descendants.require_unlocked()
+        return components.acl_resolver.get_acl(*self._authenticate(components), inline=False)
+
+    def _authenticate(self, components: Components) -> tuple[TokenEntry, tuple[str, ...]]:
+        """Return the token's entry and its entity's policies. Raises PermissionDenied."""
+        entry = components.acl_resolver.lookup_token(self._token)
+        if entry is None or (entry.bound_cidrs and not is_address_allowed(self._address, entry.bound_cidrs)):
+            raise PermissionDenied
+        if (policies := components.acl_resolver.get_identity_policies(entry)) is None:
+            raise PermissionDenied
+        return entry, policies

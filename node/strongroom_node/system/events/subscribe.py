@@ -1,0 +1,117 @@
+"""`sys/events/subscribe/{type}`, a WebSocket of events, and `sys/events/recording`, the switch of their log."""
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.events.event import is_event_id
+from strongroom_node.events.log import WINDOW_EVENTS, EventLog, EventsLost
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
+from strongroom_node.sdk.fields import Bool, Int, StringList, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import WEBSOCKET, Response, Stream
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+POSITION_HEADER: Final = "X-Strongroom-Event-Position"
+
+NAMESPACE_PATTERNS_MAX: Final = 16
+PATTERN_CHARACTERS_MAX: Final = 1024
+"""The total length of the type and the namespace patterns, which are matched against every event."""
+
+
+async def subscribe(engine: "SystemEngine", request: Request) -> Response:
+    """Accept the WebSocket, and return the stream of its frames."""
+    # Imported here, so that a server without subscribers does not load the WebSocket library.
+    from strongroom_node.events.selector import EventSelector  # noqa: PLC0415
+    from strongroom_node.events.subscription import LOST_MESSAGE, Subscription  # noqa: PLC0415
+    from strongroom_node.sdk.internal.websocket import accept_upgrade  # noqa: PLC0415
+    from strongroom_node.system.events.access import TokenEventAccess  # noqa: PLC0415
+
+    if request.auth is None:
+        raise PermissionDenied
+    components, feed = engine.components, engine.components.event_feed
+    headers = accept_upgrade(request.headers)
+    selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))
+    position: str = request.get("after", "")
+    if position and not _can_resume(feed.log, position):
+        raise BadRequest(LOST_MESSAGE)
+    await feed.prepare_subscription()
+    if not (position := position or feed.log.get_position()):
+        raise Unavailable("the recording of events was stopped during this request; retry")
+    access = TokenEventAccess(components.descendants, request)
+    reserve = partial(components.watchers.reserve_subscription, request.auth.key, components.namespace.tenant)
+    subscription = Subscription(feed, position, selector, access, reserve, is_json=request.get("json"))
+    return Response(stream=Stream(subscription, WEBSOCKET), headers={**headers, POSITION_HEADER: position})
+
+
+def _list_namespace_patterns(request: Request) -> list[str]:
+    """Return the request's namespace and its `namespaces`, as patterns of full paths. Raises BadRequest."""
+    patterns: list[str] = request.get("namespaces", [])
+    if len(request.fields["type"]) + sum(map(len, patterns)) > PATTERN_CHARACTERS_MAX:
+        raise BadRequest(f"the type and the namespaces may have at most {PATTERN_CHARACTERS_MAX} characters together")
+    return [(request.resolved_namespace.path + pattern.strip("/")).rstrip("/") for pattern in ("", *patterns)]
+
+
+def _can_resume(log: EventLog, position: str) -> bool:
+    if not is_event_id(position):
+        raise BadRequest("after must be the id of an event")
+    try:
+        log.read_after(position, 0)
+    except EventsLost:
+        return False
+    return True
+
+
+async def read_recording(engine: "SystemEngine", _request: Request) -> Response:
+    """Return whether events are recorded, and the current position."""
+    position = engine.components.node.event_log.get_position()
+    return Response(data={"enabled": bool(position), "position": position, "window": WINDOW_EVENTS})
+
+
+async def start_recording(engine: "SystemEngine", _request: Request) -> None:
+    """Start recording events before the first subscription."""
+    await engine.components.node.event_log.start_recording()
+
+
+async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
+    """Stop recording events, which closes all subscriptions."""
+    await engine.components.node.event_log.stop_recording()
+
+
+PATHS = (
+    Path(
+        "events/subscribe/{type+}",
+        fields={
+            "type": Text("Event type, in which `*` matches any characters."),
+            "json": Bool("Whether to send CloudEvents in JSON instead of protobuf.", default=False, query=True),
+            "filter": Text("Boolean expression that selects events.", query=True),
+            "namespaces": StringList(
+                "Descendant namespaces to include, in which `*` matches any characters.",
+                max_items=NAMESPACE_PATTERNS_MAX,
+                query=True,
+            ),
+            "after": Text("ID of the last event received, to resume after it.", query=True),
+        },
+        read=subscribe,
+        where=Where.ANY,
+        in_namespaces=True,
+        streams=True,
+        help="Subscribe to events over a WebSocket.",
+        description="Each event needs `list` and `subscribe` on its path, and a matching `subscribe_event_types`.",
+    ),
+    Path(
+        "events/recording",
+        read=read_recording,
+        update=start_recording,
+        delete=stop_recording,
+        sudo=True,
+        response_fields={
+            "enabled": Bool("Whether events are recorded."),
+            "position": Text("ID of the latest event."),
+            "window": Int("Number of latest events that a subscriber can resume from."),
+        },
+        help="Start or stop recording events. The first subscription also starts it.",
+    ),
+)

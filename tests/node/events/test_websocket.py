@@ -1,0 +1,123 @@
+"""The WebSocket itself: its handshake, malformed frames and clients that do not read."""
+
+import asyncio
+import socket
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support.harness.edge import message
+from support.harness.polling import wait_until
+from wsproto.frame_protocol import FrameProtocol, Opcode
+
+from strongroom_node.http.server import websocket
+
+HANDSHAKE = (
+    "X-Vault-Token: root",
+    "Connection: keep-alive, Upgrade",
+    "Upgrade: WebSocket",
+    "Sec-WebSocket-Version: 13",
+    "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",  # the example of RFC 6455
+)
+PATH = "/v1/sys/events/subscribe/*?json=true"
+MASK = bytes(4)
+PING, CLOSE = b"\x89\x82" + MASK + b"hi", b"\x88\x80" + MASK
+
+
+def parse_frames(data):
+    decoder = FrameProtocol(client=True, extensions=[])
+    decoder.receive_bytes(data)
+    return list(decoder.received_frames())
+
+
+@pytest.fixture(autouse=True)
+def short_close_timeout(monkeypatch):
+    monkeypatch.setattr(websocket, "CLOSE_TIMEOUT_SECONDS", 0.01)
+
+
+async def test_handshake_ping_and_close_follow_the_rfc(node):
+    client = await node.edge.connect()
+    reply = await client.request(message("GET", PATH, *HANDSHAKE) + PING + CLOSE)
+    assert (reply.status, reply["Sec-WebSocket-Accept"]) == (101, "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
+    assert [frame.payload for frame in parse_frames(await client.rest())] == [b"hi", (1000, "")]
+
+
+@pytest.mark.parametrize("omitted", HANDSHAKE[1:])
+async def test_incomplete_handshake_is_rejected(node, omitted):
+    reply = await (await node.edge.connect()).get(PATH, *(header for header in HANDSHAKE if header != omitted))
+    assert (reply.status, "WebSocket" in reply.errors[0]) == (400, True)
+
+
+@pytest.mark.parametrize(
+    ("data", "code"),
+    [
+        (b"\x89\x00", 1002),
+        (b"\x83\x80" + MASK, 1002),
+        (b"\x82\xff" + (1 << 62).to_bytes(8) + MASK + b"x", 1003),
+        (PING * 1000, 1008),
+    ],
+    ids=["unmasked", "unknown opcode", "huge message", "ping flood"],
+)
+async def test_invalid_frame_closes_only_its_connection(node, data, code):
+    client = await node.edge.connect()
+    async with node.subscribe("root") as other:
+        await client.get(PATH, *HANDSHAKE)
+        client.send(data)
+        assert parse_frames(await client.rest())[-1].payload[0] == code
+        await node.put("app")
+        assert await other.receive_path() == "secret/data/app"
+
+
+async def test_client_that_does_not_read_is_told_and_delays_no_other(node, monkeypatch):
+    monkeypatch.setattr(websocket, "STALL_SECONDS_MAX", 0.05)
+    client = await node.edge.connect()
+    await client.get(PATH, *HANDSHAKE)
+    transport = (await node.edge.connection()).transport
+    written = []
+    protocol = transport.get_protocol()
+    monkeypatch.setattr(
+        protocol, "_close", lambda *arguments, close=protocol._close: (written.append(arguments), close(*arguments))
+    )
+    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+    client.writer.transport.pause_reading()
+    async with node.subscribe("root") as other:
+        while not written:
+            await node.events.send("large", {"path": "x" * 4000})
+            await other.receive()
+            assert transport.get_write_buffer_size() < 256 << 10
+    assert written[0][0] == 4408
+    await wait_until(lambda: not node.edge.listener.connections)
+
+
+async def test_stopping_listener_closes_its_subscriptions(node):
+    async with node.subscribe("root") as subscriber:
+        drained = asyncio.create_task(node.edge.listener.drain(60))
+        await node.put("app")
+        await subscriber.receive()
+        assert await subscriber.expect_close() == 1001
+    await drained
+
+
+class RecordingTransport(bytearray):
+    write = bytearray.extend
+
+    def is_closing(self):
+        return False
+
+
+frames = st.builds(
+    lambda first, payload: bytes([first, 0x80 | len(payload)]) + MASK + payload,
+    st.sampled_from([0x00, 0x01, 0x09, 0x81, 0x82, 0x88, 0x89, 0x8A, 0xC9]),
+    st.binary(max_size=127),
+)
+
+
+@given(st.lists(frames | st.binary(max_size=16), max_size=8))
+async def test_any_input_gets_only_pongs_and_one_final_close(chunks):
+    transport = RecordingTransport()
+    connection = websocket.WebSocketConnection(transport)
+    for chunk in chunks:
+        connection.data_received(chunk)
+    opcodes = [frame.opcode for frame in parse_frames(bytes(transport))]
+    assert set(opcodes[:-1]) <= {Opcode.PONG}
+    assert set(opcodes) <= {Opcode.PONG, Opcode.CLOSE}
