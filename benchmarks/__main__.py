@@ -11,6 +11,7 @@ PROGRAMS = {
     "client": "benchmarks.macro.client",
     "databases": "benchmarks.macro.databases",
     "diff": "benchmarks.report.difference",
+    "events": "benchmarks.macro.events",
     "expiry": "benchmarks.macro.expiry",
     "failover": "benchmarks.macro.failover",
     "import": "benchmarks.macro.vault_import",
