@@ -85,8 +85,11 @@ async def test_type_and_filter_select_events(node):
         format_policy("secret/data/hidden", types=["kv-v2/data-delete", "kv-v2/data-writ"]),
         format_policy("secret/data/hidden/*"),
         format_policy("secret/*") + 'path "secret/data/hidden" { capabilities = ["deny"] }',
+        format_policy("secret/*")
+        + 'path "secret/data/hidden" { capabilities = ["list"]\n mfa_methods = ["totp"] }'
+        + format_policy("secret/data/hidden"),
     ],
-    ids=["no subscribe", "no list", "no types", "other types", "other path", "deny"],
+    ids=["no subscribe", "no list", "no types", "other types", "other path", "deny", "mfa"],
 )
 async def test_event_needs_list_subscribe_and_its_type_on_its_path(node, rule):
     token = await create_token(node, "", rule + format_policy("secret/data/visible", types=["kv-v2/*"]))

@@ -28,7 +28,11 @@ async def root_node(postgres, run_sql):
 
 async def test_rotate_root_changes_the_password_and_the_connection_still_works(root_node, run_sql):
     response = await root_node.request("read", "database/creds/readonly")
+    event_log = root_node.core.components.node.event_log
+    await event_log.start_recording()
+    position = event_log.get_position()
     await root_node.request("update", "database/rotate-root/pg")
+    assert [event.type for event, _ in event_log.read_after(position, 9)] == ["database/rotate-root"]
     with pytest.raises(psycopg2.OperationalError):
         run_sql("SELECT 1", "root_of_pg", "first")
     await root_node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
