@@ -129,7 +129,7 @@ def _subscribe(context: Context) -> int:
 
 SUBSCRIBE: Final = Command(
     "[options] TYPE",
-    "Prints the events of a type, in which * matches any characters, as one line of JSON each, until interrupted. "
+    "Prints the events of a type, in which * matches any characters, as one line of JSON each, until interrupted.\n"
     "After a disconnect it resumes without missing or repeating an event, or else fails.",
     _subscribe,
     arguments_min=1,

@@ -104,6 +104,7 @@ require (
 	google.golang.org/grpc v1.70.0 // indirect
 	google.golang.org/protobuf v1.36.5 // indirect
 	gopkg.in/yaml.v3 v3.0.1 // indirect
+	nhooyr.io/websocket v1.8.17
 )
 
 tool github.com/hashicorp/vault-plugin-database-redis/cmd/vault-plugin-database-redis
