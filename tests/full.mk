@@ -47,6 +47,10 @@ full-deploy: $(READY) ## Test deploy/ on real clusters: rolling restarts behind 
 full-drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/system/cluster/test_drill.py
 
+.PHONY: full-events
+full-events: $(READY) ## Test event subscriptions through failovers on each storage, and with Go clients and plugins
+	@$(BIN)/pytest -m "slow or interop" -rs $(ARGS) tests/faults/test_events.py tests/interop/test_event_storages.py tests/interop/plugins/test_events.py
+
 .PHONY: full-faults
 full-faults: $(READY) ## Test killed processes, full disks and corrupt journals
 	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/faults

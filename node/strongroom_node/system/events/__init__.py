@@ -1,1 +1,1 @@
-"""The paths below `sys/events/`."""
+"""The paths that report changes: `sys/events/` and `sys/watch`."""
