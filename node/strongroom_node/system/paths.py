@@ -26,7 +26,6 @@ from strongroom_node.system import (
     sync,
     takeover,
     tools,
-    watch,
     wrapping,
 )
 from strongroom_node.system.audit import devices as audit
@@ -35,6 +34,7 @@ from strongroom_node.system.cluster import auto_snapshots, drill, raft, replicat
 from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
+from strongroom_node.system.events import watch
 from strongroom_node.system.kv_tools import imports, move, search, trash, undo, undo_snapshot
 from strongroom_node.system.mounts import auth, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts

@@ -11,7 +11,7 @@ from support.harness.node import running_node
 from strongroom_node.core.thread_pool import ENGINE_THREADS, TENANT_QUEUED_MAX, ThreadPool
 from strongroom_node.sdk.concurrency import pacing
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.system import watch
+from strongroom_node.system.events import watch
 from strongroom_node.system.openapi import document as openapi
 from strongroom_node.system.policy_tools import policy_tests
 

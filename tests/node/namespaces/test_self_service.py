@@ -8,7 +8,7 @@ from support.harness.kv_tools import build_policy
 from support.harness.namespaces import create_namespaces, create_token
 
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, TooManyRequests
-from strongroom_node.system.watch import NAMESPACES_MAX
+from strongroom_node.system.events.watch import NAMESPACES_MAX
 from strongroom_node.watch import registry
 from strongroom_node.watch.protocol import LOCKED
 

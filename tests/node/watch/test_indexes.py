@@ -11,7 +11,7 @@ from support.harness.namespaces import Accounts
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.system import watch as endpoint
+from strongroom_node.system.events import watch as endpoint
 from strongroom_node.tokens.record import encode_entry
 from strongroom_node.watch import indexes
 from strongroom_node.watch.indexes import fingerprint_listing

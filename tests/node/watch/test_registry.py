@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestTooLarge, TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.system.watch import BODY_BYTES_MAX
+from strongroom_node.system.events.watch import BODY_BYTES_MAX
 from strongroom_node.watch import registry
 from strongroom_node.watch.protocol import NodeState
 from strongroom_node.watch.registry import WATCHES_PER_TOKEN_MAX, Watch, WatchRegistry
