@@ -165,7 +165,7 @@ class TestOpenBao(ImportSuite):
 
         report = Importer(source, target, tmp_path).run("-yes")
 
-        assert "are denied" in list_paths(report, "omitted")["sys/policies/acl/guarded"]
+        assert "sys/policies/acl/guarded" not in list_paths(report, "omitted")
         for policies, readable in ((["broad"], ["x", "y", "z"]), (["guarded", "broad"], ["z"])):
             client = API(target.address, target.post("auth/token/create", policies=policies)["auth"]["client_token"])
             assert [name for name in "xyz" if client.is_readable(f"secret/data/{name}")] == readable

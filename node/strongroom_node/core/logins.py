@@ -1,13 +1,13 @@
 """Completes an auth method's login: resolves the entity, enforces MFA, and issues the token and its lease."""
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route
-from strongroom_node.identity.mfa.factors import Factors, parse_headers
+from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
 from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
@@ -30,7 +30,6 @@ INLINE_MFA_REQUIRED: Final = (
     "unable to perform inline authentication with login MFA; use the X-Vault-MFA header to specify MFA information on "
     "the inline auth request"
 )
-_HEADER: Final = "X-Vault-MFA"
 
 
 class LoginProcessor:
@@ -57,7 +56,7 @@ class LoginProcessor:
         enforcements = self._find_enforcements(mount, entity_id)
         if enforcements and not entity_id:
             raise PermissionDenied  # MFA cannot be verified without an entity
-        factors = _parse_mfa_headers(request) if enforcements else {}
+        factors = parse_request_headers(request.headers) if enforcements else {}
         if enforcements and not factors:
             if request.is_inline_login:
                 raise PermissionDenied(INLINE_MFA_REQUIRED)
@@ -189,9 +188,3 @@ def _bind_login(login: Login, mount: Mount, address: str) -> Login:
     if token.strictly_bind_ip:
         token = replace(token, bound_cidrs=parse_cidrs([address]))
     return replace(login, display_name=name, token=token)
-
-
-def _parse_mfa_headers(request: Request) -> Factors:
-    headers: Any = request.headers
-    values = headers.getall(_HEADER, []) if hasattr(headers, "getall") else [headers.get(_HEADER, "")]
-    return parse_headers(values)

@@ -10,6 +10,7 @@ from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
+from strongroom_node.core.step_up import require_step_up_mfa
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import (
@@ -245,8 +246,11 @@ class Pipeline:
         if decision.control_groups:
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
             approvals.admit(request, decision)
-        if decision.mfa_methods and not approvals.has_passed_mfa(request, decision):  # MFA hook
-            raise PolicyDenied
+        # A rebuilt response only reports a write that has committed, for which the passcode was used up.
+        if decision.mfa_methods and not request.written and not approvals.has_passed_mfa(request, decision):
+            await self._require_active()  # only the active node can record the attempt
+            await require_step_up_mfa(self._components, request, decision.mfa_methods)
+            self._authenticate(request)  # the token may have been revoked during a push
         request.met_conditions = decision.conditions
         request.is_allowed = True
 

@@ -17,8 +17,6 @@ from strongroom_node.sdk.errors import format_multierror
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
-UNENFORCED_KEYS: Final = ("mfa_methods",)
-"""Conditions that are not implemented. A rule with one becomes a deny rule."""
 _CONDITION_KEYS: Final = frozenset({"control_group", "mfa_methods", "subscribe_event_types"})
 _COMMON_KEYS: Final = frozenset({"capabilities"})
 """The only key of most rules, which lets the parser skip parameters, TTLs and limits."""
@@ -149,9 +147,6 @@ def _add_conditions(rule: PathRule, body: hcl.ObjectValue, warnings: list[str]) 
         rule = replace(rule, control_group=parse_control_group(body))
     except ConditionInvalid as error:
         return _deny_rule(rule, f"control_group is invalid ({error})", warnings)
-    for key in UNENFORCED_KEYS:
-        if getattr(rule, key):
-            return _deny_rule(rule, f"{key} is not supported", warnings)
     return rule
 
 

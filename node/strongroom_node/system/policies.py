@@ -1,8 +1,11 @@
 """`sys/policies/*` and the legacy `sys/policy`."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
 
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.rules import Policy
 from strongroom_node.sdk.errors import NotFound, format_multierror
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text, WrittenName
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -12,6 +15,9 @@ from strongroom_node.sdk.response import Response, listing
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
+
+_NAMES_CHECKED_MAX: Final = 100
+"""Bounds the lookups and warnings for a generated policy."""
 
 _KERNEL_ONLY = "passwords always come from the kernel's generator."
 
@@ -46,6 +52,20 @@ async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Respon
     return None if policy is None else Response(data={"name": policy.name, "rules": policy.text}, flat=True)
 
 
+def _warn_of_unknown_names(identity: IdentityStore, policy: Policy) -> list[str]:
+    """Warn of MFA methods and approver groups that do not exist, because nobody can meet such a condition."""
+    methods = dict.fromkeys(name for rule in policy.rules for name in rule.mfa_methods)
+    factors = (factor for rule in policy.rules if rule.control_group for factor in rule.control_group.factors)
+    groups = dict.fromkeys(name for factor in factors for name in factor.group_names)
+    known = {name for method in identity.mfa.list_methods() for name in (method.id, method.name)} if methods else ()
+    warnings = [f'mfa_methods: no MFA method is named "{name}" yet' for name in methods if name not in known]
+    return warnings[:_NAMES_CHECKED_MAX] + [
+        f'control_group: no identity group is named "{name}" yet'
+        for name in islice(groups, _NAMES_CHECKED_MAX)
+        if identity.get_group_by_name(name) is None
+    ]
+
+
 async def write_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or replace a policy."""
     response = Response()
@@ -54,7 +74,8 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
         text = request.get("rules")
         response.warn("'rules' is deprecated, please use 'policy' instead")
     name: str = request.get("name")
-    response.warnings += (await engine.components.policies.write(name, text)).warnings
+    policy = await engine.components.policies.write(name, text)
+    response.warnings += [*policy.warnings, *_warn_of_unknown_names(engine.components.identity, policy)]
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
     return response if response.warnings else None

@@ -113,7 +113,7 @@ def script_policy(server, *texts):
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
-async def test_a_restricted_policy_is_skipped_unless_the_target_denies_its_rules(strongroom, source, target, policy):
+async def test_a_restricted_policy_is_skipped_unless_the_target_enforces_it(strongroom, source, target, policy):
     script_policy(source, policy)
     code, text = await strongroom("-yes")
     assert (code, {request.method for request in target.sent_to("sys/policies/acl/p")}) == (0, {"GET"})
@@ -121,18 +121,17 @@ async def test_a_restricted_policy_is_skipped_unless_the_target_denies_its_rules
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
-async def test_a_restricted_policy_is_imported_and_listed_if_the_target_denies_its_rules(
-    strongroom, source, target, policy
-):
-    target.script("sys/import", respond_with_data(SUPPORT | {"denying_policy_keys": ["control_group", "mfa_methods"]}))
+async def test_a_restricted_policy_is_imported_and_only_its_mfa_methods_are_listed(strongroom, source, target, policy):
+    target.script("sys/import", respond_with_data(SUPPORT | {"enforced_policy_keys": ["control_group", "mfa_methods"]}))
     script_policy(source, policy)
-    listing = r"Cannot be imported:\n +1  (control_group|mfa_methods) is not .* are denied  \[sys/policies/acl/p\]"
-    assert re.search(listing, (await strongroom())[1])
+    listing = r"Cannot be imported:\n +1  the methods in mfa_methods: .* are denied  \[sys/policies/acl/p\]"
+    has_methods = "control_group" not in policy
+    assert bool(re.search(listing, (await strongroom())[1])) == has_methods
     script_policy(target, None, policy)
     code, text = await strongroom("-yes")
     writes = [json.loads(sent.body) for sent in target.sent_to("sys/policies/acl/p") if sent.method == "POST"]
     assert (code, writes) == (0, [{"policy": policy}])
-    assert re.search(listing, text)
+    assert bool(re.search(listing, text)) == has_methods
 
 
 async def test_a_null_restriction_is_not_listed(strongroom, source):

@@ -65,7 +65,7 @@ async def test_absolute_exempt_paths_are_not_rate_limited_and_other_groupings_ar
     assert isinstance(await node.expect_error("read", "secret/data/a"), TooManyRequests)
 
 
-async def test_a_policy_key_without_effect_causes_a_warning(node):
+async def test_a_policy_with_an_unknown_mfa_method_causes_a_warning(node):
     rule = 'path "secret/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }'
     response = await node.request("update", "sys/policies/acl/mfa", policy=rule)
-    assert response.warnings == ['path "secret/*": mfa_methods is not supported, so this rule denies all access']
+    assert response.warnings == ['mfa_methods: no MFA method is named "phone" yet']

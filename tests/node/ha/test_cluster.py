@@ -140,6 +140,27 @@ def test_totp_passcode_is_accepted_once_across_all_nodes(shared: Cluster) -> Non
     assert statuses == [200, 403, 403]
 
 
+def test_step_up_passcode_is_accepted_once_across_all_nodes(shared):
+    leader = shared.leader()
+    standbys = [node for node in shared if node is not leader]
+    policy = 'path "sys/mounts" { capabilities = ["read"]\n mfa_methods = ["step-up"] }'
+    shared.root(leader, "POST", "sys/policies/acl/step-up", {"policy": policy})
+    role = {"allowed_entity_aliases": ["ann"], "allowed_policies": ["step-up"]}
+    shared.root(leader, "POST", "auth/token/roles/step-up", role)
+    auth = shared.root(leader, "POST", "auth/token/create/step-up", {"entity_alias": "ann"}).body["auth"]
+    settings = {"issuer": "x", "period": 3600, "method_name": "step-up"}
+    enrollment = {
+        **shared.root(leader, "POST", "identity/mfa/method/totp", settings).data,
+        "entity_id": auth["entity_id"],
+    }
+    generated = shared.root(leader, "POST", "identity/mfa/method/totp/admin-generate", enrollment)
+    headers = {"X-Vault-MFA": f"step-up:{Authenticator(generated.data['url'], time.time).passcode()}"}
+    responses = [
+        node.request("GET", "sys/mounts", token=auth["client_token"], headers=headers) for node in (*standbys, leader)
+    ]
+    assert [response.status for response in responses] == [200, 403, 403]
+
+
 def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
     nodes = [*shared]
     write(shared, nodes[0], "wrapped", "inside")

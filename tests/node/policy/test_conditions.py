@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from strongroom_node.policy import capability, parse
+from strongroom_node.policy import capability
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import ControlGroup, Factor
 
@@ -12,11 +12,6 @@ IDENTITY = 'identity { group_names = ["ops"]\n approvals = 2 }'
 FACTOR = f'factor "ops" {{ {IDENTITY} }}'
 OPS = Factor("ops", 2, ("ops",), (), capability.ALL)
 JSON_IDENTITY = {"group_names": ["ops"], "approvals": 2}
-
-
-@pytest.fixture(autouse=True)
-def _enforce_all(monkeypatch):
-    monkeypatch.setattr(parse, "UNENFORCED_KEYS", (), raising=False)
 
 
 def parse_block(extra):

@@ -118,9 +118,9 @@ def test_json_rules_may_hold_nothing_but_objects():
     assert rule.allowed == {"a": ()}
 
 
-def test_unsupported_restriction_gives_a_warning():
-    policy = parse_policy("p", 'path "x" { capabilities = ["read"] mfa_methods = ["a"] }')
-    assert policy.warnings == ('path "x": mfa_methods is not supported, so this rule denies all access',)
+def test_invalid_restriction_gives_a_warning():
+    policy = parse_policy("p", 'path "x" { capabilities = ["read"] mfa_methods = "a" }')
+    assert policy.warnings == ('path "x": mfa_methods must be a list of names, so this rule denies all access',)
 
 
 def test_policy_text_is_decoded_only_if_it_is_base64():

@@ -10,7 +10,7 @@ from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.errors import PermissionDenied
 
 FACTOR = 'factor "ops" { identity { group_names = ["ops"]\n approvals = 0 } }'
-RESTRICTIONS = [f"control_group = {{ {FACTOR} }}", f"control_group {{ {FACTOR} }}", 'mfa_methods = ["phone"]']
+RESTRICTIONS = [f"control_group = {{ {FACTOR} }}", f"control_group {{ {FACTOR} }}", 'mfa_methods = "phone"']
 
 
 def build_rule(path, extra=""):
@@ -44,7 +44,7 @@ def test_restricted_rule_stops_denying_when_it_expires():
     [
         ({"mfa_methods": []}, "read"),
         ({"mfa_methods": None, "control_group": None}, "read"),
-        ({"mfa_methods": ["phone"]}, "deny"),
+        ({"mfa_methods": "phone"}, "deny"),
         ({"control_group": {"factor": {"ops": {"identity": {"approvals": 1}}}}}, "deny"),
         ({"control_group": [{"factor": [{"ops": [{"identity": [{"approvals": 1}]}]}]}]}, "deny"),
     ],

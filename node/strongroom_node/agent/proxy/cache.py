@@ -29,6 +29,8 @@ class ResponseCache:
         """
         if request.has_inline_auth:  # only the server can verify the login, and there is no token to watch
             return await self._forward(request, send)
+        if any(name.lower() == "x-vault-mfa" for name, _ in request.headers):  # a hit would accept a used passcode
+            return await self._forward(request, send)
         key = request.compute_key()
         if self._leases is not None:
             await self._leases.check_creator(key)

@@ -117,6 +117,7 @@ SYSTEM_LISTINGS: Final = {
     "sys/quotas/lease-count/": "quota: create it again",
     "sys/policies/egp/": "Sentinel policy: not supported",
     "sys/policies/rgp/": "Sentinel policy: not supported",
+    "sys/mfa/method/": "step-up MFA method: create it below identity/mfa/method/, with its name as method_name",
     "identity/mfa/login-enforcement/": _MFA,
     "identity/oidc/role/": "identity token role: its signing key is not returned, so create both again",
     "identity/oidc/client/": "OIDC client: its secret and signing key cannot be set, so create it again",

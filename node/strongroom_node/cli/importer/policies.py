@@ -10,17 +10,21 @@ from strongroom_node.cli.importer.servers import ReadOnlyServer
 
 _IMMUTABLE: Final = frozenset({"root", "response-wrapping", "control-group"})
 _TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+")
-_UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
+_CONDITION_KEYS: Final = ("control_group", "mfa_methods")
+_MFA_METHODS_OMITTED: Final = (
+    "the methods in mfa_methods: create each below identity/mfa/method/ with that method_name, and enroll its users; "
+    "until then, such rules are denied"
+)
 
 
-def _list_unenforced_keys(text: str) -> list[str]:
-    """Return the keys of a policy's restrictions that the target does not enforce. `[]` and `null` restrict nothing."""
+def _list_condition_keys(text: str) -> list[str]:
+    """Return the keys with which a policy requires approval or MFA. `[]` and `null` restrict nothing."""
     try:
         items = [item for block in hcl.blocks(hcl.parse(text), "path") for item in block.body.items]
     except hcl.HCLError:
         return []  # the target rejects the policy, and says why
     names = {item.name for item in items if not hcl.is_empty(item.value)}
-    return [key for key in _UNENFORCED_KEYS if key in names]
+    return [key for key in _CONDITION_KEYS if key in names]
 
 
 class PasswordPolicies(Collection):
@@ -47,25 +51,26 @@ class ACLPolicies(PasswordPolicies):
         """Translate the accessors in the source's templates."""
         accessors = self.migration.accessors
         desired = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
-        if keys := _list_unenforced_keys(source["policy"]):
-            restriction = " and ".join(keys)
-            if self._is_denied_on_target(keys):
-                self.omit(name, f"{restriction} is not supported: as imported, the paths of such rules are denied")
-            elif desired == target:
-                self.omit(name, f"{restriction} is not supported, and the target's copy may allow access without it")
+        if keys := _list_condition_keys(source["policy"]):
+            if not self._is_enforced_on_target(keys):
+                if desired == target:
+                    condition = " and ".join(keys)
+                    self.omit(name, f"{condition} is not supported, and the target's copy may allow access without it")
+            elif "mfa_methods" in keys:
+                self.omit(name, _MFA_METHODS_OMITTED)
         return desired, target
 
     def check_importable(self, _name: str, source: Body, _target: Body | None) -> None:
         """Reject a policy that needs an approval or a second factor, if the target might grant access without them."""
-        keys = _list_unenforced_keys(source["policy"])
-        if not self._is_denied_on_target(keys):
+        keys = _list_condition_keys(source["policy"])
+        if not self._is_enforced_on_target(keys):
             raise NotImportable(
                 f"{' and '.join(keys)} is not supported: upgrade all nodes of the target, or write a replacement; "
                 "until then, the policy's deny rules are missing too"
             )
 
-    def _is_denied_on_target(self, keys: list[str]) -> bool:
-        return set(keys) <= set(self.migration.support.get("denying_policy_keys", ()))
+    def _is_enforced_on_target(self, keys: list[str]) -> bool:
+        return set(keys) <= set(self.migration.support.get("enforced_policy_keys", ()))
 
     def is_default(self, name: str, target: Body) -> bool:
         """Return whether this is the default policy as the target created it."""

@@ -9,6 +9,7 @@ from strongroom_node.sdk.errors import BadRequest
 Factors = Mapping[str, tuple[str, ...]]
 """MFA credentials by method ID or name. The tuple is empty for a push notification."""
 
+_HEADER: Final = "X-Vault-MFA"
 _PREFIX: Final = "passcode="
 
 
@@ -20,6 +21,11 @@ def parse_headers(values: Iterable[str]) -> Factors:
         if method:
             factors[method] = (*factors.get(method, ()), *([passcode] if passcode else []))
     return factors
+
+
+def parse_request_headers(headers: Any) -> Factors:
+    """Parse the `X-Vault-MFA` values among a request's headers, which may be a multidict."""
+    return parse_headers(headers.getall(_HEADER, []) if hasattr(headers, "getall") else [headers.get(_HEADER, "")])
 
 
 def parse_payload(payload: Mapping[str, Any]) -> Factors:

@@ -1,7 +1,7 @@
-"""Decide whether a login requires MFA, and validate the second factor."""
+"""Decide whether a login requires MFA, and validate the second factors of logins and other requests."""
 
 import math
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -29,7 +29,7 @@ SERVICE_BACKOFF_SECONDS: Final = 30.0
 
 @dataclass(frozen=True, slots=True)
 class LoginUser:
-    """The user who is logging in, and the client address."""
+    """The user whose second factor is validated, and the client address."""
 
     identity: IdentityContext
     address: str
@@ -81,11 +81,36 @@ class MFAValidator:
             if validated.isdisjoint(enforcement.mfa_method_ids):
                 validated.add(await self._satisfy_enforcement(enforcement, user, factors))
 
+    async def validate_all(self, names: Iterable[str], user: LoginUser, factors: Factors) -> None:
+        """Validate every method, given by name or ID. Raises PermissionDenied with the reason.
+
+        No passcode is used up and no push is sent unless the caller has sent credentials for all methods.
+        """
+        methods = {method.id: method for method in map(self._require_method, names)}
+        if missing := [method for method in methods.values() if _find_passcodes(method, factors) is None]:
+            forms = (f"{method.name or method.id}{':PASSCODE' if method.uses_passcode else ''}" for method in missing)
+            raise PermissionDenied(
+                f"permission denied: this path requires MFA; send {','.join(forms)} in X-Vault-MFA, or with -mfa"
+            )
+        for method in methods.values():
+            try:
+                await self._validate_factor(method, user, get_passcode(_find_passcodes(method, factors) or ()))
+            except (FactorRejected, WebFailed) as error:
+                name = method.name or method.id
+                raise PermissionDenied(f'permission denied: MFA method "{name}" failed: {error}') from None
+
+    def _require_method(self, name: str) -> MFAMethod:
+        named_methods = (method for method in self._store.list_methods() if method.name == name)
+        method = self._store.get_method(name) or next(named_methods, None)
+        if method is None:
+            raise PermissionDenied(f'permission denied: this path requires MFA method "{name}", which does not exist')
+        return method
+
     async def _satisfy_enforcement(self, enforcement: Enforcement, user: LoginUser, factors: Factors) -> str:
         reasons: list[str] = []
         for method_id in dict.fromkeys(enforcement.mfa_method_ids):  # a duplicate must not cost another attempt
             method = self._store.get_method(method_id)
-            passcodes = None if method is None else factors.get(method.id, factors.get(method.name or method.id))
+            passcodes = None if method is None else _find_passcodes(method, factors)
             if method is None or passcodes is None:
                 continue
             try:
@@ -164,6 +189,10 @@ def render_username(method: MFAMethod, identity: IdentityContext) -> str:
     if not username:
         raise FactorRejected("no value could be found for one of the template directives")
     return username
+
+
+def _find_passcodes(method: MFAMethod, factors: Factors) -> tuple[str, ...] | None:
+    return factors.get(method.id, factors.get(method.name or method.id))
 
 
 def _add_failures(attempts: MFAAttempts, now: float, count: int = 1) -> MFAAttempts:

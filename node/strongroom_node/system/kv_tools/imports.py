@@ -15,7 +15,6 @@ from strongroom_node.engines.kv.catalog import is_versioned_mount
 from strongroom_node.engines.kv.history import parse_history, replace_history
 from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.policy.builtin import DEFAULT_TEXT
-from strongroom_node.policy.parse import UNENFORCED_KEYS
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -64,7 +63,7 @@ async def read_support(engine: "SystemEngine", _request: Request) -> Response:
             "secret_types": [*components.plugins.list_names("secret"), *LEGACY_TYPES],
             "default_policy": DEFAULT_TEXT,
             # An older node ignores these keys, and would grant the rule's capabilities to the requests that it serves.
-            "denying_policy_keys": list(UNENFORCED_KEYS) if engine.has_uniform_version() else [],
+            "enforced_policy_keys": ["control_group", "mfa_methods"] if engine.has_uniform_version() else [],
             "fingerprint_key": components.tokens.derive_key(_KEY_PURPOSE + components.namespace.id.encode()).hex(),
         }
     )
@@ -168,7 +167,7 @@ PATHS: Final = (
             "auth_types": StringList("Types of the auth methods that can be enabled."),
             "secret_types": StringList("Types of the secrets engines that can be enabled."),
             "default_policy": Text("The default policy as it is before anyone edits it."),
-            "denying_policy_keys": StringList("Unsupported keys that turn a rule into a deny rule on every node."),
+            "enforced_policy_keys": StringList("The conditions of policy rules that every node enforces."),
             "fingerprint_key": Text("HMAC key for the fingerprints in an import's state file.", secret=True),
         },
         help="Read what an import needs to know about this server.",

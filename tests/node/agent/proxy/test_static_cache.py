@@ -35,6 +35,13 @@ async def test_a_change_at_the_server_replaces_the_entry(app, path):
         await proxy.get_until(path, lambda response: response.status == 404)
 
 
+async def test_a_request_with_mfa_credentials_is_never_served_from_the_cache(app, path):
+    async with running_proxy(app, STATIC, AUTO_TOKEN) as proxy:
+        await proxy.get_until(path, is_hit)
+        for _ in range(3):
+            assert not is_hit(await proxy.get(path, X_Vault_MFA="phone:123456"))
+
+
 async def test_a_client_reads_its_own_writes(app, path):
     async with running_proxy(app, STATIC, AUTO_TOKEN) as proxy:
         for value in range(5):

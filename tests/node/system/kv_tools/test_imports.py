@@ -185,7 +185,7 @@ async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
-async def test_policy_keys_that_deny_access_are_reported_only_while_all_nodes_have_this_version(node, prefix):
+async def test_policy_keys_that_are_enforced_are_reported_only_while_all_nodes_have_this_version(node, prefix):
     await node.request("update", "sys/namespaces/a")
     roster = Roster(node.core.components.barrier, node.now)
     await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))
@@ -195,7 +195,7 @@ async def test_policy_keys_that_deny_access_are_reported_only_while_all_nodes_ha
         (PRODUCT_VERSION, ["control_group", "mfa_methods"]),
     ):
         await roster.store_record("second", NodeRecord(version=version))
-        assert (await node.request("read", f"{prefix}sys/import")).data["denying_policy_keys"] == keys
+        assert (await node.request("read", f"{prefix}sys/import")).data["enforced_policy_keys"] == keys
 
 
 async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprint_key(node):
