@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node import hcl
 from strongroom_node.policy.acl import ACL, ROOT_POLICY, PolicySet
 from strongroom_node.policy.builtin import BUILTIN_TEXTS, IMMUTABLE
-from strongroom_node.policy.explain import Query, explain, is_allowed
+from strongroom_node.policy.explain import Query, decide, explain
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.summary import summarize
@@ -23,6 +23,7 @@ _OPERATIONS: Final = {
     **{name: (Operation(name),) for name in ("read", "list", "scan", "create", "update", "patch", "delete")},
     "write": (Operation.CREATE, Operation.UPDATE),
 }
+_OUTCOMES: Final = ("allow", "deny", "needs_approval", "needs_mfa")
 _API_PREFIX: Final = re.compile(r"(https?://[^/]*/)?v1/")
 _WORD: Final = re.compile(r""""([^"]*)"(?!\S)|'([^']*)'(?!\S)|(\S+)""")
 
@@ -59,7 +60,13 @@ class _TestBody(msgspec.Struct, forbid_unknown_fields=True):
     policies: list[str]
     allow: list[str] = []
     deny: list[str] = []
+    needs_approval: list[str] = []
+    needs_mfa: list[str] = []
     identity: _Identity | None = None
+
+    def list_assertions(self) -> list[tuple[str, str]]:
+        """Return each request with its expected outcome."""
+        return [(outcome, text) for outcome in _OUTCOMES for text in getattr(self, outcome)]
 
 
 class _Test(NamedTuple):
@@ -88,10 +95,10 @@ def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[
         policy_set = policy_set if policy_set.policies == selected else PolicySet(selected)
         identity = _build_identity(test.body.identity)
         acl = policy_set.compile_acl(identity, now)
-        for expected, text in (*(("allow", text) for text in test.body.allow), *(("deny", t) for t in test.body.deny)):
+        for expected, text in test.body.list_assertions():
             on_step()
             assertions += 1
-            query = _find_violating_query(acl, _parse_request(test, text), is_expected=expected == "allow")
+            query = _find_violating_query(acl, _parse_request(test, text), expected)
             if query is not None:
                 is_explained = len(failures) < EXPLAINED_FAILURES_MAX
                 summary = summarize(explain(selected, query, identity, now, acl)) if is_explained else ""
@@ -109,15 +116,22 @@ def _warn_of_api_prefix(tests: list[_Test], policies: Mapping[str, Policy]) -> l
     return [
         f'{test.location}: "{text}" has a path with /v1/, which is not part of the paths in policies. Remove it.'
         for test in tests
-        for text in (*test.body.allow, *test.body.deny)
+        for _, text in test.body.list_assertions()
         if _API_PREFIX.match(_parse_request(test, text).path)
     ]
 
 
-def _find_violating_query(acl: ACL, query: Query, *, is_expected: bool) -> Query | None:
+def _find_violating_query(acl: ACL, query: Query, expected: str) -> Query | None:
     """Return the first operation with the wrong decision: a denied write must be denied as create and as update."""
     for operation in query.operations:
-        if is_allowed(acl, query, operation) != is_expected:
+        decision = decide(acl, query, operation)
+        outcomes = {
+            "allow": decision.allowed,
+            "deny": not (decision.allowed or decision.is_conditional),
+            "needs_approval": bool(decision.control_groups),
+            "needs_mfa": bool(decision.mfa_methods),
+        }
+        if not outcomes[expected]:
             return Query((operation,), query.path, query.parameters, needs_sudo=query.needs_sudo)
     return None
 
@@ -161,7 +175,7 @@ def _parse_tests(file: str, tree: hcl.ObjectValue) -> Iterator[_Test]:
             test = test._replace(body=msgspec.convert(hcl.to_plain(block.body), _TestBody))
         except msgspec.ValidationError as error:
             raise TestsInvalid(f"{test.location}: {error}") from None
-        if not (test.body.allow or test.body.deny):
+        if not test.body.list_assertions():
             raise TestsInvalid(f"{test.location} asserts nothing: add allow or deny")
         yield test
 

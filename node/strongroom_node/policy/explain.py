@@ -4,7 +4,7 @@ No I/O. The decision itself always comes from `ACL`, so an explanation cannot di
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -12,8 +12,8 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 from strongroom_node.policy.parameters import Violation
-from strongroom_node.policy.permission import Permission
-from strongroom_node.policy.rules import PathRule, Policy, ResolvedRule
+from strongroom_node.policy.permission import Decision, Permission
+from strongroom_node.policy.rules import Factor, PathRule, Policy, ResolvedRule
 from strongroom_node.policy.suggestion import format_rule, is_literal_pattern
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
@@ -30,6 +30,9 @@ class Reason(StrEnum):
 
     ROOT = "root"
     GRANTED = "granted"
+    NEEDS_APPROVAL = "needs_approval"
+    """The request may need MFA too."""
+    NEEDS_MFA = "needs_mfa"
     NO_RULE = "no_rule"
     MISSING_CAPABILITY = "missing_capability"
     EXPLICIT_DENY = "explicit_deny"
@@ -78,19 +81,42 @@ class Explanation:
     violation: Violation | None = None
     suggested_rule: str = ""
     """HCL that allows the request and changes no other decision; empty if no added rule can."""
+    factors: tuple[Factor, ...] = ()
+    mfa_methods: tuple[str, ...] = ()
+    condition_rules: tuple[ResolvedRule, ...] = ()
+    """The rules that require these approvals and MFA methods. They need not be among the deciding rules."""
 
     @property
     def is_allowed(self) -> bool:
-        """Return whether the request is allowed."""
+        """Return whether the request is allowed without approval or MFA."""
         return self.reason in {Reason.ROOT, Reason.GRANTED, Reason.NO_POLICY_NEEDED}
 
 
 def is_allowed(acl: ACL, query: Query, operation: Operation) -> bool:
-    """Decide one operation of a query as the request pipeline does."""
+    """Return whether the request pipeline allows one operation of a query without approval or MFA."""
+    return decide(acl, query, operation).allowed
+
+
+def decide(acl: ACL, query: Query, operation: Operation) -> Decision:
+    """Decide one operation of a query as the request pipeline does, including its need for `sudo`."""
     acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
     path, wrap_ttl = query.canonicalize(query.path), query.wrap_ttl
     decision = acl.check(operation, path, query.parameters, wrap_ttl, wrap_ttl > 0, query.fields)
-    return decision.allowed and (decision.sudo or not query.needs_sudo)
+    return decision if decision.sudo or not query.needs_sudo else Decision(allowed=False)
+
+
+def apply_grant(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
+    """If the ACL grants a query, at once or on conditions, return the explanation with that outcome."""
+    decisions = [decide(acl, query, operation) for operation in query.operations]
+    if not all(decision.allowed or decision.is_conditional for decision in decisions):
+        return explanation
+    groups = (group for decision in decisions for group in decision.control_groups)
+    factors = tuple(dict.fromkeys(factor for group in groups for factor in group.factors))
+    methods = tuple(dict.fromkeys(method for decision in decisions for method in decision.mfa_methods))
+    reason = Reason.NEEDS_APPROVAL if factors else Reason.NEEDS_MFA if methods else Reason.GRANTED
+    return replace(
+        explanation, reason=reason, missing_capabilities=0, suggested_rule="", factors=factors, mfa_methods=methods
+    )
 
 
 def explain(
@@ -112,17 +138,17 @@ def explain(
     bits = 0 if permission is None else permission.bits
     missing = _compute_required_bits(query) & ~bits
     violation = None if permission is None else _find_violation(permission, query)
-    if all(is_allowed(acl, query, operation) for operation in query.operations):
-        reason = Reason.GRANTED
-    elif permission is None:
+    if permission is None:
         reason = Reason.NO_RULE
     elif bits & capability.DENY:
         reason = Reason.EXPLICIT_DENY
     else:
         reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
+    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # an exact rule could lift them
+    condition_rules = _select_condition_rules(canonical_acl, query, matching_rules)
     expiries = _find_next_expiry_by_pattern(policies, query, identity, now) if is_fixable else {}
-    return Explanation(
+    explanation = Explanation(
         reason,
         capabilities=bits,
         missing_capabilities=missing,
@@ -132,7 +158,18 @@ def explain(
         unrendered_rules=unrendered,
         violation=violation,
         suggested_rule=_suggest_rules(canonical_acl, query, permission, expiries) if is_fixable else "",
+        condition_rules=condition_rules,
     )
+    return apply_grant(explanation, acl, query)
+
+
+def _select_condition_rules(acl: ACL, query: Query, rules: Iterable[ResolvedRule]) -> tuple[ResolvedRule, ...]:
+    sources = {
+        (policy, permission.pattern)
+        for operation in query.operations
+        for policy, permission in acl.find_conditional_permissions(operation, query.canonicalize(query.path))
+    }
+    return tuple(resolved for resolved in rules if resolved[2].has_conditions and resolved[:2] in sources)
 
 
 def _compute_required_bits(query: Query) -> int:
@@ -179,8 +216,12 @@ def _render_patterns(
     for policy in policies:
         for rule in policy.rules:
             pattern = render_template(rule.path, identity, PATH_METACHARACTERS)
-            if pattern is None and rule.capabilities & capability.DENY:
+            if pattern is None and (rule.capabilities & capability.DENY or rule.has_conditions):
                 pattern = render_with_placeholders(rule.path, identity)
+                if pattern is not None and rule.has_conditions:
+                    reason = "a value of its template has a special character"
+                    yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced=reason)
+                    continue
             yield policy.name, pattern, rule
 
 
@@ -203,7 +244,7 @@ def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiri
     path = query.canonicalize(query.path)
     if permission is not None and acl.find_permission(Operation.READ, path) is not permission:
         path = path.removesuffix("/")  # a LIST that the rule for the path without the slash decides
-    if not is_literal_pattern(path):
+    if not is_literal_pattern(path) or acl.find_conditional_permissions(Operation.LIST, path.removesuffix("/") + "/"):
         return ""
     base = permission or Permission()
     bits = base.bits | _compute_required_bits(query)

@@ -4,11 +4,12 @@ from collections.abc import Sequence
 from enum import StrEnum
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.explain import Query, matches_pattern
-from strongroom_node.policy.impact import decide_without_parameters
+from strongroom_node.policy.impact import decide_without_parameters, find_conditions
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.request import Operation
 
 
 class Access(StrEnum):
@@ -17,6 +18,8 @@ class Access(StrEnum):
     ALLOWED = "allowed"
     CONSTRAINED = "constrained"
     """Only with certain parameters or wrapping."""
+    NEEDS_APPROVAL = "needs_approval"
+    NEEDS_MFA = "needs_mfa"
     TEMPLATED = "templated"
     """Only with certain identities."""
     OVERRIDDEN = "overridden"
@@ -48,6 +51,16 @@ def _widen_segment(segment: str) -> str:
     return "+*" if segment.endswith("*") else "+"
 
 
+def _decide_operation(acl: ACL, query: Query, operation: Operation) -> Access | None:
+    decision = decide_without_parameters(acl, query, operation)
+    if not decision:
+        return None
+    control_groups, mfa_methods = find_conditions(acl, query, operation)
+    if control_groups or mfa_methods:
+        return Access.NEEDS_APPROVAL if control_groups else Access.NEEDS_MFA
+    return Access.ALLOWED if decision is True else Access.CONSTRAINED
+
+
 def decide_access(
     policies: Sequence[Policy], query: Query, identity: IdentityContext | None, now: float
 ) -> Access | None:
@@ -56,11 +69,10 @@ def decide_access(
     Without `identity`, a templated rule is assumed to match for some callers.
     """
     acl = compile_policies(policies, now, identity)
-    decisions = [decide_without_parameters(acl, query, operation) for operation in query.operations]
-    if any(decision is True for decision in decisions):
-        return Access.ALLOWED
-    if any(decisions):
-        return Access.CONSTRAINED
+    accesses = {_decide_operation(acl, query, operation) for operation in query.operations}
+    for access in (Access.ALLOWED, Access.CONSTRAINED, Access.NEEDS_MFA, Access.NEEDS_APPROVAL):
+        if access in accesses:
+            return access
     required = sum({capability.REQUIRED[operation] for operation in query.operations})
     rules = (rule for policy in policies for rule in policy.rules if not 0 < rule.expires <= now)
     if identity is None and any(rule.is_templated and rule.capabilities & required for rule in rules):

@@ -7,7 +7,7 @@ from typing import Any
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.explain import Query
-from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.policy.rules import ControlGroup, PathRule, Policy
 from strongroom_node.sdk.request import Operation
 
 
@@ -20,7 +20,10 @@ class Effect(StrEnum):
 
 
 def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> bool | dict[str, Any]:
-    """Return whether a request is allowed, or the constraints on its parameters or wrapping that decide."""
+    """Return whether a request is granted, or the constraints on its parameters or wrapping that decide.
+
+    A granted request may still need approval or MFA; see `find_conditions`.
+    """
     if acl.is_root:
         return True
     acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
@@ -30,15 +33,39 @@ def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> b
         return False
     if not permission.is_constrained(operation):
         return True
-    return {**permission.describe(), "capabilities": None, "pagination_limit": permission.page_limit}
+    return {
+        **permission.describe(),
+        "capabilities": None,
+        "factors": None,
+        "mfa_methods": None,
+        "pagination_limit": permission.page_limit,
+    }
+
+
+def find_conditions(acl: ACL, query: Query, operation: Operation) -> tuple[tuple[ControlGroup, ...], tuple[str, ...]]:
+    """Return the control groups and MFA methods of one operation of a query."""
+    acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    return acl.find_conditions(operation, query.canonicalize(query.path))
+
+
+def _collect_conditions(acl: ACL, query: Query) -> set[object]:
+    groups, methods = find_conditions(acl, query, query.operations[0])
+    return {*(factor for group in groups for factor in group.factors), *methods}
 
 
 def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -> Effect | None:
     """Return the effect on a query of one operation, or None if there is none.
 
-    `was_allowed` is the recorded decision. It stands in for the current one where constraints decide.
+    `was_allowed` is the recorded decision. It stands in for the current one where constraints decide. A new
+    need for approval or MFA counts as a denial, because the request no longer succeeds as it was sent.
     """
     old, new = (decide_without_parameters(acl, query, query.operations[0]) for acl in (before, after))
+    if old and new:
+        old_conditions, new_conditions = (_collect_conditions(acl, query) for acl in (before, after))
+        if new_conditions - old_conditions:
+            return Effect.DENIED
+        if old_conditions != new_conditions:
+            return Effect.ALLOWED if new is True else Effect.UNKNOWN
     if old == new:
         return None
     if not isinstance(new, bool):

@@ -228,6 +228,20 @@ class Permission:
             description["required_parameters"] = list(self.required)
         if self.event_types:
             description["subscribe_event_types"] = list(self.event_types)
+        if self.control_groups:
+            description["factors"] = [
+                {
+                    **factor.describe(),
+                    "controlled_capabilities": list(
+                        capability.list_capabilities(factor.controlled_capabilities & self.bits)
+                    ),
+                }
+                for group in dict.fromkeys(self.control_groups)
+                for factor in group.factors
+                if factor.controlled_capabilities & self.bits
+            ]
+        if self.mfa_methods:
+            description["mfa_methods"] = list(dict.fromkeys(self.mfa_methods))
         return description
 
 

@@ -27,6 +27,11 @@ class Factor:
     self_authorization: bool = False
     """Whether the requester's own approval counts."""
 
+    def describe(self) -> dict[str, Any]:
+        """Return who must approve, in API format."""
+        groups = {"group_names": list(self.group_names), "group_ids": list(self.group_ids)}
+        return {"name": self.name, "approvals": self.approvals, **groups}
+
 
 @dataclass(frozen=True, slots=True)
 class ControlGroup:

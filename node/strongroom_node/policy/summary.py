@@ -7,7 +7,7 @@ from strongroom_node.policy.capability import BITS
 from strongroom_node.policy.denials import PLACEHOLDER
 from strongroom_node.policy.explain import Explanation, Reason
 from strongroom_node.policy.parameters import Violation
-from strongroom_node.policy.rules import ResolvedRule
+from strongroom_node.policy.rules import Factor, ResolvedRule
 
 RULES_MAX: Final = 100
 """Maximum rules in each list of a response. A generated policy can repeat one pattern thousands of times."""
@@ -36,7 +36,11 @@ def summarize(explanation: Explanation) -> str:
     reason, violation = explanation.reason, explanation.violation
     if reason in _FIXED_SUMMARIES:
         return _FIXED_SUMMARIES[reason]
-    source = " and ".join(f'policy "{name}", line {rule.line}' for name, _, rule in explanation.rules[:3])
+    if reason in {Reason.NEEDS_APPROVAL, Reason.NEEDS_MFA}:
+        needs = [f"approval by {_describe_factor(factor)}" for factor in explanation.factors[:3]]
+        needs += [f'MFA with "{method}"' for method in explanation.mfa_methods[:3]]
+        return f"Needs {' and '.join(needs)}, as required by {_name_rules(explanation.condition_rules)}."
+    source = _name_rules(explanation.rules)
     if reason is Reason.GRANTED:
         return f"Allowed by {source}."
     causes = ['the rule has "deny", which no other rule for the same pattern can override']
@@ -47,6 +51,15 @@ def summarize(explanation: Explanation) -> str:
         causes = [f"the rule lacks {missing}"] if missing else []
         causes += [] if violation is None else [_describe_violation(violation)]
     return f"Denied by {source}: {', and '.join(causes)}."
+
+
+def _name_rules(rules: tuple[ResolvedRule, ...]) -> str:
+    return " and ".join(f'policy "{name}", line {rule.line}' for name, _, rule in rules[:3])
+
+
+def _describe_factor(factor: Factor) -> str:
+    groups = " or ".join(f'"{group}"' for group in (*factor.group_names, *factor.group_ids))
+    return f"{factor.approvals} {'member' if factor.approvals == 1 else 'members'} of {groups}"
 
 
 def describe_explanation(explanation: Explanation) -> dict[str, Any]:
@@ -66,6 +79,9 @@ def describe_explanation(explanation: Explanation) -> dict[str, Any]:
         ],
         "constraint": violation and {"name": violation.constraint, "parameter": violation.parameter},
         "suggested_rule": explanation.suggested_rule,
+        "factors": [factor.describe() for factor in explanation.factors[:RULES_MAX]],
+        "mfa_methods": list(explanation.mfa_methods[:RULES_MAX]),
+        "condition_rules": _describe_rules(explanation.condition_rules[:RULES_MAX]),
     }
 
 

@@ -101,13 +101,16 @@ def _print_explanation(context: Context, data: dict[str, Any]) -> None:
     print_line = context.streams.print_line
     print_line(escape_controls(data["summary"]))
     rows = [_format_rule(rule, "decides") for rule in data["rules"]]
-    rows += [_format_rule(rule, "overridden") for rule in data["overridden_rules"]]
+    condition_rules = data.get("condition_rules", [])
+    overridden_rules = [rule for rule in data["overridden_rules"] if rule not in condition_rules]
+    rows += [_format_rule(rule, "adds a condition") for rule in condition_rules if rule not in data["rules"]]
+    rows += [_format_rule(rule, "overridden") for rule in overridden_rules]
     rows += [_format_rule(rule, _SKIP_REASONS.get(rule["reason"], rule["reason"])) for rule in data["skipped_rules"]]
     if rows:
         print_line("\n" + format_table(("Policy", "Line", "Path", "Capabilities", "Effect"), rows))
     elif data["reason"] == "no_rule":
         print_line(escape_controls(f"Policies: {', '.join(data['policies']) or 'none'}"))
-    if data["overridden_rules"] and not data["allowed"]:
+    if overridden_rules and not data["allowed"]:
         print_line("\nOnly the most specific matching path applies.")
     for hint in data["hints"]:
         print_line("\n" + escape_controls(hint))
@@ -142,7 +145,7 @@ EXPLAIN: Final = Command(
     """Explains why policies allow or deny a request, without sending it, and suggests a rule
 that allows it. OPERATION is read, list, scan, write, create, update, patch or delete.
 PATH and the parameters are those of "read" and "write". The exit code is 0 if the
-request is allowed, and 3 if it is denied.
+request is allowed, and 3 if it is denied or needs approval or MFA.
 
     $ vault policy explain read secret/data/team/db
     $ vault policy explain write pki/issue/web common_name=example.com

@@ -17,6 +17,8 @@ from strongroom_node.cli.output import print_value
 
 FAILED: Final = 1
 
+_VERBS: Final = {"needs_approval": "require approval for", "needs_mfa": "require MFA for"}
+
 
 def _run_tests(context: Context) -> int:
     assertions = import_module("strongroom_node.policy.assertions")  # server code, which no other command may load
@@ -33,7 +35,7 @@ def _run_tests(context: Context) -> int:
     else:
         for failure in report["failures"]:
             test_location = f'{failure["file"]}:{failure["line"]}: test "{failure["test"]}"'
-            expectation = f'expected to {failure["expected"]} "{failure["request"]}"'
+            expectation = f'expected to {_VERBS.get(failure["expected"], failure["expected"])} "{failure["request"]}"'
             context.streams.print_line(escape_controls(f"FAIL {test_location}: {expectation}. {failure['summary']}"))
         numbers = {"file": len(files), "test": report["tests"], "assertion": report["assertions"]}
         counts = ", ".join(format_count(number, noun) for noun, number in numbers.items())
@@ -68,6 +70,7 @@ file in a directory, is a policy that is named after the file, or holds tests:
       deny     = ["write secret/data/app/db", "read secret/data/hr/db"]
     }
 
+Requests that are neither allowed at once nor denied go in needs_approval and needs_mfa.
 The exit code is 1 if an assertion fails or a file is invalid.
 
     $ vault policy test policies/""",

@@ -15,7 +15,7 @@ from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_
 from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE
-from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed
+from strongroom_node.policy.explain import Explanation, Query, Reason, apply_grant, explain, is_allowed
 from strongroom_node.policy.parse import PolicyInvalid, decode_text
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
@@ -51,6 +51,8 @@ DENIABLE_PATHS: Final = frozenset(
 
 _PRECEDENCE: Final = (
     Reason.EXPLICIT_DENY,
+    Reason.NEEDS_APPROVAL,
+    Reason.NEEDS_MFA,
     Reason.GRANTED,
     Reason.CONSTRAINT,
     Reason.MISSING_CAPABILITY,
@@ -278,10 +280,9 @@ def _explain_layers(
         qualified = replace(query, path=nested.qualify(compiled, query.path), spelling=spelling)
         results.append((explain(policies, qualified, layer.identity, now, compiled.acl), layer.namespace))
     explanation, namespace = min(results, key=lambda result: _PRECEDENCE.index(result[0].reason))
-    if all(is_allowed(nested, query, operation) for operation in query.operations):
-        # One namespace may grant "create", and another "update".
-        explanation = replace(explanation, reason=Reason.GRANTED, missing_capabilities=0, suggested_rule="")
-    return nested, explanation, namespace
+    # One namespace may grant "create", another "update", and a third may require approval.
+    condition_rules = tuple(rule for result, _ in results for rule in result.condition_rules)
+    return nested, apply_grant(replace(explanation, condition_rules=condition_rules), nested, query), namespace
 
 
 def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozenset[str], now: float) -> dict[str, Any]:
@@ -381,7 +382,7 @@ PATHS: Final = (
         response_fields={
             "path": Text("The path as policies see it."),
             "operation": Text("The operation that was explained."),
-            "allowed": Bool("Whether the request is allowed."),
+            "allowed": Bool("Whether the request is allowed without approval or MFA."),
             "reason": Text("Why it is allowed or denied.", choices=tuple(reason.value for reason in Reason)),
             "summary": Text("The decision and its reason as a sentence."),
             "policies": StringList("The policies that were evaluated."),
@@ -393,6 +394,9 @@ PATHS: Final = (
             "skipped_rules": AnyValue("Rules that have expired, or whose template has no usable value."),
             "constraint": AnyValue("The name and parameter of the violated constraint, or null."),
             "suggested_rule": Text("A rule in HCL that allows the request and changes no other decision."),
+            "factors": AnyValue("The approvals that the request needs: name, approvals, group_names and group_ids."),
+            "mfa_methods": StringList("The MFA methods that the request needs."),
+            "condition_rules": AnyValue("The rules that require approval or MFA for the request."),
             "hints": StringList("Likely mistakes in the path or the policies."),
         },
         help="Explain why a request is allowed or denied.",
