@@ -36,7 +36,15 @@ def _read_text(item: Item, name: str, fields: JSONFields) -> str:
             item.report_change("a template grants nothing if its value contains /, + or *")
     text = fields.text("Raw")
     with omit_on_error("its text cannot be parsed"):
-        parse_policy(name, text)
+        rules = parse_policy(name, text).rules
+    if any(rule.unenforced for rule in rules):
+        item.report_change("a rule has an invalid control_group or mfa_methods, so it denies all access")
+    if any(rule.control_group for rule in rules):
+        item.report_change("control_group is enforced even if another policy grants the path; an approval is used once")
+    if any(rule.mfa_methods for rule in rules):
+        item.report_change(
+            "mfa_methods is enforced: requests need X-Vault-MFA for the login MFA methods of those names"
+        )
     return text
 
 

@@ -71,6 +71,25 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     ]
 
 
+@pytest.mark.parametrize(
+    ("condition", "change"),
+    [
+        ('mfa_methods = ["phone"]', "mfa_methods is enforced"),
+        (
+            'control_group { factor "a" { identity { group_names = ["a"] approvals = 1 } } }',
+            "control_group is enforced",
+        ),
+        ("control_group {}", "denies all access"),
+    ],
+)
+def test_policy_with_a_condition_is_carried_and_reported_as_changed(tmp_path, condition, change):
+    storage = SourceStorage()
+    storage.put("sys/policy/p", {"Raw": f'path "secret/*" {{ capabilities = ["read"]\n {condition} }}'})
+    report = plan(storage, tmp_path)
+    assert not list_reasons(report)
+    assert change in list_reasons(report, "changed")["sys/policies/acl/p"]
+
+
 def test_policy_whose_name_cannot_be_stored_stops_the_takeover(tmp_path):
     """Its tokens would be carried, and have whatever it denied them."""
     storage = SourceStorage()
