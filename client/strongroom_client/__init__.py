@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from strongroom_client.auth import approle, jwt, kubernetes, token
     from strongroom_client.client import Client
-    from strongroom_client.errors import NotFound, OutcomeUnknown, RequestRejected
+    from strongroom_client.errors import ApprovalRequired, NotFound, OutcomeUnknown, RequestRejected
     from strongroom_client.lease import Lease
     from strongroom_client.secret import Secret
 
 __all__ = [
+    "ApprovalRequired",
     "Client",
     "Lease",
     "NotFound",
@@ -30,7 +31,7 @@ _MODULES = {
     "Client": "client",
     "Lease": "lease",
     "Secret": "secret",
-    **dict.fromkeys(("NotFound", "OutcomeUnknown", "RequestRejected"), "errors"),
+    **dict.fromkeys(("ApprovalRequired", "NotFound", "OutcomeUnknown", "RequestRejected"), "errors"),
     **dict.fromkeys(("approle", "jwt", "kubernetes", "token"), "auth"),
 }
 

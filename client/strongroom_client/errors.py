@@ -110,5 +110,14 @@ class NotFound(RequestRejected):
     """Nothing exists at the path, or the secret was deleted."""
 
 
+class ApprovalRequired(RequestRejected):
+    """A control group holds the request back. Once `accessor` is approved, unwrapping `wrapping_token` runs it."""
+
+    def __init__(self, message: str, *, accessor: str, wrapping_token: str) -> None:
+        super().__init__(message, status=200)
+        self.accessor = accessor
+        self.wrapping_token = wrapping_token
+
+
 class OutcomeUnknown(RequestFailed):
     """A write may or may not have been applied, so the client did not retry it."""

@@ -9,6 +9,8 @@ from strongroom_client.json_text import find_unencodable_key, write_json
 
 TOKEN_HEADER = "X-Vault-Token"
 WARNING_HEADER = "X-Strongroom-Warning"
+APPROVAL_HEADER = "X-Strongroom-Approval"
+"""Marks the response to a request that has not run, because it waits for approval."""
 MERGE_PATCH = "application/merge-patch+json"
 # The characters that Go does not escape in a path, except "$", which a shell would expand in the curl command.
 PATH_SAFE = "/:@&=+,;~"

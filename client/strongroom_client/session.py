@@ -4,11 +4,13 @@ import asyncio
 import contextlib
 import copy
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, Self
 
+from strongroom_client import approval
 from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_client.errors import (
+    ApprovalRequired,
     ConnectionFailed,
     ContentInvalid,
     NotFound,
@@ -17,10 +19,10 @@ from strongroom_client.errors import (
     RequestRejected,
 )
 from strongroom_client.mounts import MountCache
-from strongroom_client.request import Query, Request, encode_json
+from strongroom_client.request import APPROVAL_HEADER, Query, Request, encode_json
 from strongroom_client.response import REDIRECTS, Response, extract_errors
 from strongroom_client.retry import Outcome, classify_response, parse_retry_after
-from strongroom_client.settings import Settings
+from strongroom_client.settings import Settings, is_header_value
 from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream, Transport
 from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
 
@@ -74,6 +76,8 @@ class Session:
         self.transport = Transport(settings)
         self._addresses = addresses or [settings.address]
         self._endpoints = self._create_endpoints()
+        self._extra_headers: dict[str, str] = {}
+        self._waits_for_approval = False
         self._slots = asyncio.Semaphore(connections_max)
         if any(endpoint.address.scheme == "https" for endpoint in self._endpoints):
             self.transport.load_tls()  # report a bad file now, not at the first request
@@ -87,6 +91,26 @@ class Session:
         session.settings = self.settings._replace(namespace=namespace)
         session.mounts = MountCache(session)
         session._endpoints = session._create_endpoints()  # noqa: SLF001 -- a copy
+        return session
+
+    def with_approval(self, reason: str = "") -> Self:
+        """Return a view whose requests wait for their approval, and then continue. Do not close it.
+
+        Approvers see `reason`. A request that is denied or expires raises RequestRejected.
+        """
+        session = self._with_header(approval.REASON_HEADER, approval.encode_reason(reason))
+        session._waits_for_approval = True  # noqa: SLF001 -- a copy
+        return session
+
+    def with_mfa(self, *credentials: str) -> Self:
+        """Return a view that sends MFA credentials, each `METHOD` or `METHOD:PASSCODE`. Do not close it."""
+        if not all(map(is_header_value, credentials)):
+            raise ContentInvalid("the MFA credentials contain characters that a header cannot hold")
+        return self._with_header("X-Vault-MFA", ",".join(credentials))
+
+    def _with_header(self, name: str, value: str) -> Self:
+        session = copy.copy(self)
+        session._extra_headers = {**self._extra_headers, name: value}  # noqa: SLF001 -- a copy
         return session
 
     async def close(self) -> None:
@@ -113,7 +137,7 @@ class Session:
         is retried after any transient failure. Other requests are retried only if they certainly had no effect. If
         the session's token has become invalid, the request is repeated once after a new login.
 
-        Raises RequestRejected (or NotFound) if nothing changed, and OutcomeUnknown if something may have.
+        Raises RequestRejected or a subclass if nothing changed, and OutcomeUnknown if something may have.
         """
         content = None if body is None else encode_json(body)
         is_idempotent = method in _READ_METHODS if idempotent is None else idempotent
@@ -126,10 +150,15 @@ class Session:
 
             def build(endpoint: Endpoint) -> Request:
                 request = endpoint.build_request(method, path, content, query, token, wrap_ttl)
-                request.headers.update(headers or {})
+                request.headers.update({**self._extra_headers, **(headers or {})})
                 return request
 
-            return await self._send_with_retries(build, retries, is_idempotent=is_idempotent)
+            response = await self._send_with_retries(build, retries, is_idempotent=is_idempotent)
+            if response.get_header(APPROVAL_HEADER):
+                return await self._run_after_approval(
+                    f"{method} {path}", approval.parse_pending_request(path, response), token
+                )
+            return response
 
         if token is not None or self.tokens is None:
             return await send(token or "")
@@ -140,6 +169,24 @@ class Session:
             if error.status != 403 or await self.tokens.check_token(token):
                 raise
         return await send(await self.tokens.get_token())
+
+    async def _run_after_approval(self, description: str, pending: approval.PendingRequest, token: str) -> Response:
+        """Wait for the decision on a request, also through an outage, and run it. Unwrapping reports a denial."""
+        if not self._waits_for_approval:
+            message = f"{description}: the request needs approval; its accessor is {pending.accessor}"
+            raise ApprovalRequired(message, accessor=pending.accessor, wrapping_token=pending.token)
+        deadline, body = self.clock.monotonic() + pending.ttl_seconds, {"accessor": pending.accessor}
+        while self.clock.monotonic() < deadline:
+            try:
+                response = await self.request("PUT", pending.status_path, body, token=token, idempotent=True)
+            except RequestRejected as error:
+                if not error.is_transient:
+                    raise
+            else:
+                if response.data().get("status") != "pending":
+                    break
+            await self.clock.sleep(approval.POLL_INTERVAL_SECONDS)
+        return await self.request("PUT", pending.unwrap_path, {"token": pending.token}, token=token)
 
     async def forward(self, method: str, target: str, headers: HeaderPairs, body: bytes = b"") -> Response:
         """Send a request once, as it is, and return the response whatever its status. Raises ConnectionFailed.

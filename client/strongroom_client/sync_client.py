@@ -10,6 +10,7 @@ from typing import Any, BinaryIO
 
 from strongroom_client.errors import UNKNOWN_NAMESPACE, APIError, ClientError, ConnectionFailed, ResponseInvalid
 from strongroom_client.request import (
+    APPROVAL_HEADER,
     Query,
     Request,
     clean_path,
@@ -30,6 +31,8 @@ WRAP = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
 """Default wrapping TTL for `WRAP`, whose response is useful only when wrapped. Vault's client does the same."""
 
+_NOT_RUN = "the request has not run: it needs approval, for which this command cannot wait"
+
 
 class DryRun(ClientError):
     """Raised instead of sending a request in a dry run, where requests are only printed."""
@@ -40,7 +43,11 @@ class DryRun(ClientError):
 
 
 class SyncClient:
-    """A client for one server. Its token never appears in an error, a repr or any output."""
+    """A client for one server. Its token never appears in an error, a repr or any output.
+
+    `on_pending` is called with the client, the path and the response of a request that needs approval. It returns the
+    response to use instead, or raises. Without it, such a request raises ResponseInvalid.
+    """
 
     def __init__(
         self,
@@ -49,7 +56,9 @@ class SyncClient:
         *,
         is_dry_run: bool = False,
         sleep: Callable[[float], None] = time.sleep,
+        on_pending: "Callable[[SyncClient, str, Response], Response] | None" = None,
     ) -> None:
+        self._on_pending = on_pending
         self.settings = settings._replace(address=redact_address(settings.address))
         self.is_dry_run = is_dry_run
         self._token = token
@@ -66,12 +75,14 @@ class SyncClient:
     def with_token(self, token: str) -> "SyncClient":
         """Create a client with the same settings, another token and no response wrapping."""
         settings = self.settings._replace(address=self._endpoint.address.geturl(), wrap_ttl="")
-        return SyncClient(settings, token, is_dry_run=self.is_dry_run, sleep=self._sleep)
+        return SyncClient(settings, token, is_dry_run=self.is_dry_run, sleep=self._sleep, on_pending=self._on_pending)
 
     def with_settings(self, **changes: Any) -> "SyncClient":
         """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
         settings = self.settings._replace(**{"address": self._endpoint.address.geturl(), **changes})
-        return SyncClient(settings, self._token, is_dry_run=self.is_dry_run, sleep=self._sleep)
+        return SyncClient(
+            settings, self._token, is_dry_run=self.is_dry_run, sleep=self._sleep, on_pending=self._on_pending
+        )
 
     def call(
         self,
@@ -95,6 +106,10 @@ class SyncClient:
         if self.is_dry_run and not ignore_dry_run:
             raise DryRun(request)
         response = self._send_with_retries(request)
+        if response.get_header(APPROVAL_HEADER):
+            if self._on_pending is None:
+                raise ResponseInvalid(_NOT_RUN)
+            response = self._on_pending(self, path, response)
         if response.status < 300:
             return response
         error = build_api_error(request, response)
@@ -135,8 +150,6 @@ class SyncClient:
         if upload is not None:
             request.headers["Content-Length"] = str(os.fstat(upload.fileno()).st_size)
         response = self._open_response(request, upload, timeout_seconds)
-        if response.status < 300:
-            return response
         if response.status in REDIRECTS and not self.settings.disable_redirects:
             redirected = follow_redirect(request, response.headers.get("Location", ""))
             if redirected is not None:
@@ -144,8 +157,11 @@ class SyncClient:
                 if upload is not None:
                     upload.seek(0)
                 response = self._open_response(redirected, upload, timeout_seconds)
-                if response.status < 300:
-                    return response
+        if response.headers.get(APPROVAL_HEADER):  # the body would be taken for the download
+            response.close()
+            raise ResponseInvalid(_NOT_RUN)
+        if response.status < 300:
+            return response
         raise build_api_error(request, _read_response(response))
 
     def upgrade(

@@ -72,7 +72,7 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
         return complete_file(last)
     if command.completes != "paths" or parsed.arguments:
         return []
-    context = Context(PROGRAM, [], parsed.flags, streams, settings)
+    context = Context(PROGRAM, [], parsed.flags, streams, settings, is_completion=True)
     return complete_path(context, last, is_key=match.name.startswith("kv "))
 
 

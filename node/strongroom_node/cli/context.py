@@ -1,6 +1,7 @@
 """The context of a running command: arguments, flags, streams, and requests to the server."""
 
 from collections.abc import Callable, Mapping
+from importlib import import_module
 from typing import Any, Final, NamedTuple
 
 from strongroom_client.environment import variable
@@ -26,6 +27,8 @@ class Context(NamedTuple):
     flags: Flags
     streams: Streams
     environment: Mapping[str, str]
+    is_completion: bool = False
+    """Whether this is tab completion, which neither reports an approval request nor waits for one."""
 
     @property
     def format(self) -> str:
@@ -53,9 +56,15 @@ class Context(NamedTuple):
             settings = build_client_settings(self.flags, self.environment)
             token = self.resolve_token() if has_token else ""
             is_dry_run = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
-            return SyncClient(settings, token, is_dry_run=is_dry_run)
+            on_pending = None if self.is_completion else self._handle_pending_request
+            return SyncClient(settings, token, is_dry_run=is_dry_run, on_pending=on_pending)
         except ClientError as error:
             raise CommandFailed(str(error), SERVER_ERROR) from error
+
+    def _handle_pending_request(self, client: SyncClient, path: str, response: Response) -> Response:
+        module = import_module("strongroom_node.cli.pending_request")  # few commands need it, and it imports this one
+        result: Response = module.handle_pending_request(self, client, path, response)
+        return result
 
     def call(
         self,
@@ -74,8 +83,9 @@ class Context(NamedTuple):
         """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2."""
         from strongroom_node.cli.progress import show_long_wait  # help and completion need no threads
 
+        awaited = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
         try:
-            with show_long_wait(self.streams.stderr, "Waiting for the server"):
+            with show_long_wait(self.streams.stderr, f"Waiting for {awaited}"):
                 return action()
         except DryRun:
             raise

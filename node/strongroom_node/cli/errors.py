@@ -6,7 +6,7 @@ OK: Final = 0
 USAGE_ERROR: Final = 1
 SERVER_ERROR: Final = 2
 PENDING: Final = 2
-"""A command printed its plan, and needs -yes to carry it out."""
+"""A command printed its plan, and needs -yes to carry it out; or its request waits for approval."""
 
 
 class CommandFailed(Exception):

@@ -34,9 +34,11 @@ HTTP_FLAGS: Final = (
     _declare_flag("output-curl-string", "Print a curl command that does the request, and do nothing.", kind="bool"),
     _declare_flag("output-policy", "Print the policy the request needs, and do nothing.", kind="bool"),
     _declare_flag("policy-override", "Override a soft-mandatory Sentinel policy.", kind="bool"),
+    _declare_flag("reason", "The reason for a request that needs approval, which the approvers see."),
     _declare_flag("tls-server-name", "The name to expect in the server's certificate.", "TLS_SERVER_NAME"),
     _declare_flag("tls-skip-verify", "Do not check the server's certificate. Unsafe.", "SKIP_VERIFY", kind="bool"),
     _declare_flag("unlock-key", "The key that opens a namespace's API lock."),
+    _declare_flag("wait-for-approval", "If the request needs approval, wait for that and then continue.", kind="bool"),
     _declare_flag("wrap-ttl", 'Wrap the response in a token with this TTL ("30s", "5m").', "WRAP_TTL", kind="string"),
 )
 
@@ -85,6 +87,10 @@ def _build_headers(flags: Flags, settings: Settings) -> tuple[tuple[str, str], .
         headers["X-Vault-Policy-Override"] = "true"
     if flags.get_string("unlock-key"):
         headers["X-Vault-Unlock-Key"] = flags.get_string("unlock-key")
+    if flags.get_string("reason"):
+        from strongroom_client.approval import REASON_HEADER, encode_reason
+
+        headers[REASON_HEADER] = encode_reason(flags.get_string("reason"))
     for name, value in flags.get_pairs("header").items():
         check_header(name, value)
         headers[name] = value

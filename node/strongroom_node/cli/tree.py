@@ -15,6 +15,16 @@ def _create_leaf(location: str, summary: str, *, is_common: bool = False, is_hid
 _AGENT = _create_leaf("agent:AGENT", "Start an agent", is_common=True)._replace(
     children={"generate-config": _create_leaf("agent_config:GENERATE_CONFIG", "Generates an agent configuration")}
 )
+_APPROVAL = CommandGroup(
+    "Approve or deny requests",
+    "Lists, approves and denies the requests that a policy's control group holds back.",
+    {
+        "approve": _create_leaf("approval:APPROVE", "Approves a request"),
+        "deny": _create_leaf("approval:DENY", "Denies or withdraws a request"),
+        "list": _create_leaf("approval:LIST", "Lists your requests and those that you may approve"),
+        "show": _create_leaf("approval:SHOW", "Shows a request and its approvals"),
+    },
+)
 _AUDIT = CommandGroup(
     "Interact with audit devices",
     "Enables, disables and lists audit devices, which record every request.",
@@ -286,6 +296,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "server": _create_leaf("server:SERVER", "Start a server", is_common=True),
     "status": _create_leaf("status:STATUS", "Print seal and HA status", is_common=True),
     "unwrap": _create_leaf("data:UNWRAP", "Unwrap a wrapped secret", is_common=True),
+    "approval": _APPROVAL,
     "audit": _AUDIT,
     "auth": _AUTH,
     "debug": _create_leaf("debug:DEBUG", "Record a server's state for a while"),

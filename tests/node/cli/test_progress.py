@@ -7,6 +7,8 @@ import pytest
 from support.harness.clocks import FakeClock
 
 from strongroom_node.cli.context import Context
+from strongroom_node.cli.flags import parse_flags
+from strongroom_node.cli.http_flags import HTTP_FLAGS
 from strongroom_node.cli.progress import ProgressLine, track_upload
 from strongroom_node.cli.streams import Streams
 
@@ -117,7 +119,9 @@ def test_a_broken_pipe_does_not_abort_the_command():
 def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_progress(monkeypatch):
     monkeypatch.setattr("strongroom_node.cli.progress.WAIT_DELAY_SECONDS", 0)
     terminal = Terminal()
-    context = Context("vault", [], None, Streams(io.BytesIO(), io.StringIO(), terminal), {})
+    context = Context(
+        "vault", [], parse_flags(HTTP_FLAGS, [], {}).flags, Streams(io.BytesIO(), io.StringIO(), terminal), {}
+    )
     with ProgressLine(terminal):
         context.attempt("", lambda: None)
     assert terminal.getvalue() == ""

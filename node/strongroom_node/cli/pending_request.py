@@ -1,0 +1,75 @@
+"""What any command does when its request needs approval: report that, or wait and then continue."""
+
+import shlex
+import time
+from contextlib import suppress
+
+from strongroom_client.approval import POLL_INTERVAL_SECONDS, PendingRequest, parse_pending_request
+from strongroom_client.errors import APIError, ClientError, ConnectionFailed
+from strongroom_client.response import Response
+from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed
+from strongroom_node.cli.formats.go_format import format_seconds
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_secret
+
+
+def handle_pending_request(context: Context, client: SyncClient, path: str, response: Response) -> Response:
+    """Return the response of the approved request with -wait-for-approval. Otherwise raise CommandFailed."""
+    pending = parse_pending_request(path, response)
+    namespace = f"{client.settings.namespace.strip('/')}/{pending.prefix}".strip("/")
+    option = f" -namespace={shlex.quote(namespace)}" if namespace else ""
+    context.streams.print_stderr(
+        f"This request needs approval within {format_seconds(pending.ttl_seconds)}, and has not run yet. "
+        "An approver runs:\n\n    "
+        + escape_controls(f"{context.program} approval approve{option} {pending.accessor}")
+        + "\n"
+    )
+    if not context.flags.get_bool("wait-for-approval"):
+        code = _print_wrapping_token(context, response)
+        advice = f'\nOnce it is approved, run it with "{context.program} unwrap{option} WRAPPING_TOKEN".'
+        raise CommandFailed(f"{advice} To wait instead, use -wait-for-approval.", code)
+    client = client.with_settings(wrap_ttl="", retries_max=0)  # a repeated unwrap would hide the first one's outcome
+    try:
+        _wait_for_decision(client, pending)
+    except BaseException:  # nothing else has the token, so approving the request would be in vain
+        with suppress(ClientError):
+            client.call("PUT", f"{pending.prefix}sys/control-group/deny", {"accessor": pending.accessor})
+        raise
+    return client.call("PUT", pending.unwrap_path, {"token": pending.token}, not_found_ok=True)
+
+
+def _print_wrapping_token(context: Context, response: Response) -> int:
+    """Print the wrapping token. Return success only to a script that selects it, and so expects no result yet."""
+    field = context.flags.get_string("field") if context.flags.is_declared("field") else ""
+    envelope = response.envelope()
+    if field and not field.startswith("wrapping_"):  # standard output would be taken for the secret
+        context = context._replace(
+            flags=context.flags.override("field", ""), streams=context.streams._replace(stdout=context.streams.stderr)
+        )
+    print_secret(context, envelope and envelope._replace(warnings=None))
+    return OK if field.startswith("wrapping_") else PENDING
+
+
+def _wait_for_decision(client: SyncClient, pending: PendingRequest) -> None:
+    """Poll until the request is approved, also through an outage. Raises CommandFailed if it never will be."""
+    deadline = time.monotonic() + pending.ttl_seconds
+    while time.monotonic() < deadline:
+        try:
+            state = client.call("PUT", pending.status_path, {"accessor": pending.accessor}).data()
+        except ConnectionFailed:
+            state = {}
+        except APIError as error:
+            if error.status == 400:
+                break
+            if error.status < 500 and error.status not in {412, 429}:
+                raise
+            state = {}
+        if denial := state.get("denial"):
+            reason = f": {denial['reason']}" if denial["reason"] else "."
+            raise CommandFailed(escape_controls(f"The request was denied by {denial['entity_name']}{reason}"))
+        if state.get("approved"):
+            return
+        time.sleep(POLL_INTERVAL_SECONDS)
+    raise CommandFailed("The request expired or was withdrawn before it was approved.")
