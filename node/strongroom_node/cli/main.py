@@ -18,6 +18,7 @@ UNKNOWN_COMMAND = 127
 INTERRUPTED = 130
 PROGRAMS = frozenset({"bao", "strongroom", "vault"})
 NO_ACTIVE_NODE = ("cannot reach a majority", "no active Vault instance found", "no node is active")
+SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
 HELP_WORDS = frozenset({"-h", "-help", "--help"})
 VERSION_WORDS = frozenset({"-v", "-version", "--version"})
@@ -168,7 +169,7 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
     except CommandFailed as error:
         if str(error):
             streams.print_stderr(str(error))
-        if error.status == 403:
+        if error.status == 403 and not any(fragment in str(error) for fragment in SELF_EXPLANATORY_DENIALS):
             _explain_permission_denied(match.name, command, context, error)
         elif remedy := _suggest_remedy(str(error), program, match, command):
             streams.print_stderr(remedy)

@@ -53,7 +53,7 @@ async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Respon
 
 
 def _warn_of_unknown_names(identity: IdentityStore, policy: Policy) -> list[str]:
-    """Warn of MFA methods and approver groups that do not exist, because nobody can meet such a condition."""
+    """Warn of MFA methods and approver groups that do not exist, because no request can meet such a condition."""
     methods = dict.fromkeys(name for rule in policy.rules for name in rule.mfa_methods)
     factors = (factor for rule in policy.rules if rule.control_group for factor in rule.control_group.factors)
     groups = dict.fromkeys(name for factor in factors for name in factor.group_names)
