@@ -217,6 +217,11 @@ lint: $(READY)
 types: $(READY)
 	@$(BIN)/mypy
 
+# ARGS=--write formats the JavaScript. Needs micromamba.
+.PHONY: lint-ui
+lint-ui: $(READY)
+	@PYTHONPATH=tests $(BIN)/python tests/ui/lint.py $(ARGS)
+
 .PHONY: imports
 imports: $(READY)
 	@$(BIN)/lint-imports --cache-dir .cache/imports

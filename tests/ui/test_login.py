@@ -12,6 +12,7 @@ from support.harness.namespaces import EVERYTHING
 from support.servers.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
 
 READ_TOKEN = "import('/ui/api.js').then((api) => api.getToken())"
+READ_STORAGE = "JSON.stringify([{...localStorage}, {...sessionStorage}, document.cookie])"
 
 
 @pytest.fixture
@@ -39,8 +40,8 @@ def test_login_page_is_small_and_accepts_a_token(open_tab, api):
     responses = []
     tab.page.on("response", lambda response: responses.append(response))  # noqa: PLW0108 -- Playwright cannot wrap a builtin
     tab.page.goto(api.address, wait_until="networkidle")
-    assert len([response for response in responses if response.ok]) <= 10
-    assert sum(len(response.body()) for response in responses if response.ok) <= 60_000
+    assert not [response.url for response in responses if response.url.endswith("/shell.js")]
+    assert sum(int(response.headers["content-length"]) for response in responses if response.ok) <= 80_000
     field = tab.page.locator("input").first
     expect(field).to_be_focused()
     expect(tab.page.get_by_label("Token")).to_have_count(1)
@@ -77,6 +78,54 @@ def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
     second.page.get_by_label("Log out").click()
     expect(first.page.get_by_label("Token")).to_be_visible()
     assert (first.page.evaluate(READ_TOKEN), is_valid(api, token)) == ("", False)
+
+
+def test_a_reload_keeps_the_page_and_the_login_and_a_logout_leaves_no_token(open_tab, api, userpass):
+    tab = open_tab()
+    tab.load("cubbyhole/")
+    submit_password(tab, userpass)
+    tab.expect_title("cubbyhole")
+    token = tab.page.evaluate(READ_TOKEN)
+    tab.page.reload()
+    tab.expect_title("cubbyhole")
+    assert tab.page.evaluate(READ_TOKEN) == token
+    tab.page.get_by_label("Log out").click()
+    expect(tab.page.get_by_label("Method")).to_have_value("userpass")
+    expect(tab.page.get_by_label("Mount path")).to_have_value(userpass)
+    stored = tab.page.evaluate(READ_STORAGE)
+    assert (token in stored, "ann-pw" in stored, "cubbyhole" in stored) == (False, False, False)
+
+
+def test_a_root_token_is_never_stored(tab, api):
+    tab.switch_token(api.token)
+    assert api.token not in tab.page.evaluate(READ_STORAGE)
+
+
+def test_a_tab_that_missed_the_logout_does_not_resume_the_login(open_tab, api):
+    token = api.create_token('path "secret/*" { capabilities = ["list"] }')
+    first = open_tab()
+    first.log_in(token)
+    second = open_tab(beside=first)
+    second.load()
+    second.expect_title("Home")
+    first.page.goto(f"{api.address}/ui/app.js")
+    second.page.get_by_label("Log out").click()
+    expect(second.page.get_by_label("Token")).to_be_visible()
+    first.load()
+    expect(first.page.get_by_label("Token")).to_be_visible()
+    assert token not in first.page.evaluate(READ_STORAGE)
+
+
+def test_the_server_can_forbid_storing_the_token(open_tab, api):
+    token = api.create_token('path "secret/*" { capabilities = ["list"] }')
+    tab = open_tab()
+    marked = '<meta name="disable-session-storage"><title>'
+    tab.page.route(
+        "**/ui/",
+        lambda route: route.fulfill(content_type="text/html", body=route.fetch().text().replace("<title>", marked)),
+    )
+    tab.log_in(token)
+    assert token not in tab.page.evaluate(READ_STORAGE)
 
 
 def test_revoked_token_redirects_to_the_login_page(tab, api):

@@ -74,6 +74,7 @@ class ServerConfig:
     disable_standby_reads: bool = setting(values.read_boolean, default=False)
 
     ui: bool = setting(values.read_boolean, default=False)
+    disable_ui_session_storage: bool = setting(values.read_boolean, default=False)
     default_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
     max_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
     default_max_request_duration: float = setting(values.read_duration, 90.0)

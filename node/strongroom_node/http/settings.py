@@ -120,6 +120,7 @@ class ListenerSettings:
     raft_node_id: str = ""
     """Sent as `X-Vault-Raft-Node-ID` with every response, unless empty."""
     ui: bool = False
+    disable_ui_session_storage: bool = False
 
     @property
     def label(self) -> str:

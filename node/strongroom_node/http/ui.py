@@ -44,10 +44,13 @@ class Assets:
 
 
 @cache
-def load_assets() -> Assets:
+def load_assets(*, disable_session_storage: bool) -> Assets:
     """Read and compress all files once, so that a package upgrade on disk cannot mix two versions."""
-    style = (DIRECTORY / "app.css").read_text("utf-8")
+    stylesheets = sorted(DIRECTORY.rglob("*.css"), key=lambda path: (path.name != "app.css", path))
+    style = "".join(path.read_text("utf-8") for path in stylesheets)
     page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
+    if disable_session_storage:
+        page = page.replace("<title>", '<meta name="disable-session-storage">\n<title>', 1)
     uncompressed = dict.fromkeys(
         (ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8")
     )

@@ -234,6 +234,7 @@ class ServerNode:
             hostname=get_hostname() if server.enable_response_header_hostname else "",
             raft_node_id=raft.node_id if raft is not None and server.enable_response_header_raft_node_id else "",
             ui=server.ui,
+            disable_ui_session_storage=server.disable_ui_session_storage,
         )
 
     def _lock_memory(self) -> None:

@@ -1,4 +1,4 @@
-// Every request to the server, and its errors. The token exists only in this module's memory.
+// Every request to the server, and its errors.
 
 import { currentNamespace, encodePath } from "./router.js";
 
@@ -15,7 +15,9 @@ export const setToken = (value) => (token = value);
 export class APIError extends Error {
 	constructor(status, message, request, body) {
 		super(message);
-		Object.assign(this, { status, request, body });
+		this.status = status;
+		this.request = request;
+		this.body = body;
 	}
 }
 

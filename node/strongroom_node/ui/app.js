@@ -4,6 +4,7 @@ import { openLogin } from "./pages/login.js";
 import { mount, redraw } from "./render.js";
 import { formatRoute, setNamespace, translateVaultPath } from "./router.js";
 import { isSealed, session, sessionEvents, startSession } from "./session.js";
+import { restoreTheme } from "./theme.js";
 
 const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
 const [, issuerNamespace, provider] = vaultPath?.match(/^(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/authorize$/) ?? [];
@@ -25,6 +26,7 @@ async function switchScreen() {
 	redraw();
 }
 
+restoreTheme();
 if (vaultPath?.endsWith("/oidc/callback")) {
 	switchScreen();
 } else {

@@ -11,7 +11,7 @@ const ICONS = {
 const documents = new Map();
 
 /** `mounts` have a full `path`, such as `auth/ldap/`. `endpoints` are the OpenAPI paths of `sys/`. */
-export const catalog = { namespaces: [], mounts: [], searchablePKI: [], endpoints: {}, can: () => false };
+export const catalog = { namespaces: [], mounts: [], searchablePKI: [], endpoints: {}, can: (..._pathAndCapabilities) => false };
 
 export const findIcon = (type, isAuth) => ICONS[type] ?? (isAuth ? "user" : "box");
 

@@ -43,8 +43,10 @@ function alignLines(a, b) {
 	}
 	const lines = [];
 	for (let i = 0, j = 0; i < a.length || j < b.length; ) {
-		if (a[i] === b[j]) lines.push({ sign: " ", text: b[(i++, j++)] });
-		else if (j === b.length || (i < a.length && common[i + 1][j] >= common[i][j + 1])) lines.push({ sign: "-", text: a[i++] });
+		if (a[i] === b[j]) {
+			lines.push({ sign: " ", text: b[j++] });
+			i++;
+		} else if (j === b.length || (i < a.length && common[i + 1][j] >= common[i][j + 1])) lines.push({ sign: "-", text: a[i++] });
 		else lines.push({ sign: "+", text: b[j++] });
 	}
 	return lines;

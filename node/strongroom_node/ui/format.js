@@ -1,5 +1,6 @@
 // Format values for people.
 
+/** @type {[string, number][]} */
 const UNITS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]];
 const WORDS = Object.fromEntries(
 	("ACL ACME API ARN AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
@@ -19,6 +20,7 @@ export function formatDuration(seconds) {
 
 /** Format seconds in their largest unit: `3 hours`. */
 export function formatSpan(seconds) {
+	/** @type {[string, number][]} */
 	const units = [["year", 31_536_000], ["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
 	const [unit, size] = units.find(([, each]) => seconds >= each * (each > 60 ? 2 : 1)) ?? units.at(-1);
 	return pluralize(Math.round(seconds / size), unit);
@@ -26,7 +28,7 @@ export function formatSpan(seconds) {
 
 /** Format an RFC 3339 time or milliseconds as `3 hours ago` or `in 2 days`. */
 export function formatRelative(time, now = Date.now()) {
-	const seconds = (new Date(time) - now) / 1000;
+	const seconds = (new Date(time).getTime() - now) / 1000;
 	if (Math.abs(seconds) < 10) return "just now";
 	return seconds < 0 ? `${formatSpan(-seconds)} ago` : `in ${formatSpan(seconds)}`;
 }

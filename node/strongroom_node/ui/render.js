@@ -1,6 +1,9 @@
 // A small virtual DOM. Views are functions of plain state, and the whole page is redrawn after every event.
 // Strings only ever become text nodes or attribute values, so nothing that users write is parsed as markup.
 
+/** @typedef {{tag: string, props: Record<string, any>, children: Content[]}} Description */
+/** @typedef {Description | string | number | boolean | null | undefined | unknown[]} Content */
+
 const SVG = "http://www.w3.org/2000/svg";
 // Set as properties, never as attributes: a typed secret must not appear in the serialized document.
 const LIVE_PROPERTIES = ["value", "checked"];
@@ -18,7 +21,7 @@ export function h(tag, props, ...children) {
 
 /** Make the children of `parent` match `content`, preserving focus, selection and typed text. */
 export function render(content, parent) {
-	const focused = document.activeElement;
+	const focused = /** @type {HTMLElement} */ (document.activeElement);
 	const created = [];
 	patchChildren(parent, [content], created);
 	// Moving an element blurs it.

@@ -23,6 +23,7 @@ export function formatRoute(path, query = {}) {
 	return `#${encodePath(path)}${parameters.size ? `?${parameters}` : ""}`;
 }
 
+/** @type {[RegExp, (...groups: string[]) => string][]} */
 const VAULT_ROUTES = [
 	[/^secrets(?:-engines)?\/([^/]+)\/(?:kv\/)?list(?:\/(.*))?$/, (mount, folder = "") => `${mount}/${folder}`],
 	[/^secrets(?:-engines)?\/([^/]+)\/(?:show\/(.+)|kv\/([^/]+))/, (mount, v1, v2) => `${mount}/${v1 ?? v2}`],

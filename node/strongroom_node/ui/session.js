@@ -1,12 +1,13 @@
-// Who is logged in. Tabs share the token over a BroadcastChannel, so it is never stored.
+// Who is logged in. Tabs share the token over a BroadcastChannel, and each keeps it for a reload (ADR 0065).
 
 import { events, getToken, read, send, setToken } from "./api.js";
 import { redraw } from "./render.js";
 import { currentNamespace, setNamespace } from "./router.js";
+import { preferences, tabState } from "./storage.js";
 
 /** `token` is the result of lookup-self, `seal` the node's seal status, and `notice` says why a session ended. */
 export const session = { token: null, expiresAt: 0, isOwned: false, seal: null, notice: "" };
-/** Emits `change` after a login, a logout, a seal and an unseal. */
+/** Emits `change` after a login, a logout, a seal and an unseal, and also `logout` when a session ends. */
 export const sessionEvents = new EventTarget();
 
 const channel = new BroadcastChannel("strongroom-session");
@@ -27,13 +28,27 @@ async function lookUp(token) {
 async function adopt(token, isOwned) {
 	Object.assign(session, await lookUp(token), { isOwned, notice: "" });
 	setToken(token);
+	const isRoot = session.token.policies.includes("root");
+	tabState.save("login", isRoot ? null : { token, isOwned, logoutCount: preferences.load("logoutCount") });
 	const home = session.token.namespace_path ?? ""; // a token is valid only there and below
 	if (!`${currentNamespace()}/`.startsWith(home)) setNamespace(home.slice(0, -1));
 	notify();
 }
 
+/** Resume the login from before a reload, unless the user has logged out since, perhaps in another tab. */
+async function resumeLogin() {
+	const login = tabState.load("login");
+	if (!login) return;
+	if (login.logoutCount !== preferences.load("logoutCount")) return clear("");
+	// After any other error, such as during a failover, the next reload tries again.
+	await adopt(login.token, login.isOwned).catch(({ status }) => status === 403 && clear("Your token has expired or was revoked."));
+}
+
 function clear(notice) {
 	setToken("");
+	tabState.save("login", null);
+	tabState.save("recent", null);
+	sessionEvents.dispatchEvent(new Event("logout"));
 	Object.assign(session, { token: null, expiresAt: 0, notice });
 	notify();
 }
@@ -50,6 +65,7 @@ export async function logOut() {
 	if (session.isOwned) {
 		await writeSelf("revoke").catch((error) => (notice = `The token was not revoked: ${error.message}`));
 	}
+	preferences.save("logoutCount", preferences.load("logoutCount") + 1);
 	channel.postMessage({ type: "logout" });
 	clear(notice);
 }
@@ -80,7 +96,7 @@ function checkExpiry() {
 	redraw();
 }
 
-/** Request the token from other tabs, and watch the session. Resolves once the seal status is known. */
+/** Resume or request the login, and watch the session. Resolves once the seal status and a resumed login are known. */
 export function startSession() {
 	channel.onmessage = ({ data }) => {
 		if (data.type === "hello" && session.token) share();
@@ -89,7 +105,7 @@ export function startSession() {
 		if (data.type === "logout") clear("");
 	};
 	channel.postMessage({ type: "hello" });
-	events.addEventListener("error", ({ detail: error }) => {
+	events.addEventListener("error", (/** @type {CustomEvent} */ { detail: error }) => {
 		if (error.status === 503 && /sealed/.test(error.message)) refreshSeal().catch(() => {});
 		if (error.status !== 403 || !session.token) return;
 		// A revoked token and a missing capability get the same response.
@@ -100,5 +116,5 @@ export function startSession() {
 	});
 	for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => (wasActive = true));
 	setInterval(checkExpiry, CHECK_INTERVAL_MS);
-	return refreshSeal().catch(() => {}); // the login reports an unreachable server
+	return Promise.all([resumeLogin(), refreshSeal().catch(() => {})]); // the login reports an unreachable server
 }

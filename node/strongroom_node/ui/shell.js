@@ -1,19 +1,19 @@
 // The frame around every page after login: navigation, the top bar, keyboard shortcuts, and each page's lifetime.
 
-import { getToken } from "./api.js";
-import { catalog, findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
-import { Button, Icon, Notice, VERBATIM } from "./components/basics.js";
-import { closeDialog, confirmAction, DialogLayer, openDialog } from "./components/dialog.js";
-import { Empty, Failure, Page, Placeholder, Time } from "./components/page.js";
+import { findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
+import { Notice } from "./components/basics.js";
+import { closeDialog, confirmAction, DialogLayer } from "./components/dialog.js";
+import { Empty, Failure, Page, Placeholder } from "./components/page.js";
+import { focusSearch } from "./components/search_box.js";
 import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
-import { clearStatus, copyText, isUndoKey, isUndoOnPage, reportErrors, StatusRegion, undoLast } from "./components/status.js";
-import { Properties } from "./components/table.js";
-import { formatSpan } from "./format.js";
-import { findPage, isAvailable, listPermitted, PAGES } from "./pages/registry.js";
+import { clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast } from "./components/status.js";
+import { TopBar } from "./components/topbar.js";
+import { findPage, listPermitted, PAGES } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
-import { currentNamespace, currentRoute, navigate } from "./router.js";
-import { isSealed, logOut, refreshSeal, renew, session } from "./session.js";
+import { currentNamespace, currentRoute } from "./router.js";
+import { isSealed, refreshSeal, session } from "./session.js";
+import { recordVisit } from "./shortlist.js";
 
 const PLACEHOLDER_DELAY_MS = 150; // a faster page replaces the previous one without a flash
 
@@ -46,15 +46,19 @@ function createContext(signal, route = currentRoute()) {
 
 /** Return the view of the application, which lives until `signal` aborts. */
 export async function openShell(signal) {
-	signal.addEventListener("abort", () => [clearStatus, closeDialog, maskAll].forEach((reset) => reset()));
+	signal.addEventListener("abort", () => {
+		clearStatus();
+		closeDialog();
+		maskAll();
+	});
 	if (isSealed()) return openSealed(signal);
-	const state = { signal, view: Placeholder, page: null, controller: null, namespace: null, widgets: [], isLoading: true };
+	const state = { signal, view: Placeholder, page: null, controller: null, namespace: null, widgets: [], isLoading: true, isMenuOpen: false };
 	addEventListener("hashchange", (event) => leavePage(state, event), { signal });
 	addEventListener("beforeunload", (event) => state.page?.isDirty() && event.preventDefault(), { signal });
 	addEventListener("keydown", (event) => handleShortcut(state, event), { signal });
 	openPage(state);
 	return () => h("div", { class: state.isMenuOpen ? "shell menu-open" : "shell" },
-		h("header", { class: "topbar" }, TopBar(state)),
+		TopBar({ isMenuOpen: state.isMenuOpen, toggleMenu: () => (state.isMenuOpen = !state.isMenuOpen), widgets: state.widgets }),
 		Sidebar({ path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"), pageID: state.id,
 			onclick: () => (state.isMenuOpen = false) }),
 		h("main", { key: state.view, "aria-busy": state.isLoading, "data-page": state.id,
@@ -124,6 +128,7 @@ async function loadPage(state, signal) {
 	const module = await page?.load();
 	signal.throwIfAborted();
 	state.id = page?.id;
+	if (page && !["system", undefined].includes(findMount(route.path)?.type)) recordVisit(route.path);
 	if (page) return module.default((state.page = createContext(signal, route)));
 	const text = "No mount contains this path, or your token has no access to the mount.";
 	return () => Page({ title: route.path }, Empty({ icon: "search", title: "Nothing is mounted here", text }));
@@ -146,57 +151,11 @@ function handleShortcut(state, event) {
 		state.isMenuOpen = false;
 		redraw();
 	}
-	if (event.target.matches("input, textarea, select") || document.querySelector("dialog")) return;
+	if (document.querySelector("dialog")) return;
 	const isCommand = event.ctrlKey || event.metaKey;
-	if (event.key === "/" && !isCommand) document.getElementById("search").select();
-	else if (isUndoKey(event) && hasUndoShortcut(state) && !event.target.closest("form")) undoLast();
+	const isTyping = event.target.matches("input, textarea, select");
+	if (isCommand ? event.key === "k" : event.key === "/" && !isTyping) focusSearch();
+	else if (!isTyping && isUndoKey(event) && hasUndoShortcut(state) && !event.target.closest("form")) undoLast();
 	else return;
 	event.preventDefault();
-}
-
-// A path within a mount opens directly, which also reaches a secret whose folders the token may not list.
-function submitSearch(event) {
-	const input = event.target.elements.search;
-	const text = input.value.trim().replace(/^\//, "");
-	if (!text) return;
-	input.value = "";
-	input.blur();
-	const isPath = text.includes("/") && catalog.mounts.some((mount) => text.startsWith(mount.path));
-	if (isPath || !isAvailable("search")) navigate(text);
-	else navigate("sys/search", { text });
-}
-
-function TopBar(state) {
-	const remaining = (session.expiresAt - Date.now()) / 1000;
-	return [
-		h("button", { class: "button skip", onclick: () => document.querySelector("h1")?.focus() }, "Skip to content"),
-		Button({ kind: "quiet menu", icon: "menu", label: "Menu", "aria-expanded": Boolean(state.isMenuOpen),
-			"aria-controls": "sidebar", onclick: () => (state.isMenuOpen = !state.isMenuOpen) }),
-		h("form", { class: "search", role: "search", onsubmit: submitSearch },
-			Icon("search"),
-			h("input", { id: "search", "aria-label": "Search or go to a path", placeholder: "Search or go to a path",
-				...VERBATIM, "aria-keyshortcuts": "/" }),
-			h("kbd", { "aria-hidden": true }, "/")),
-		h("div", { class: "widgets" }, state.widgets.map((view) => view())),
-		Button({ kind: "quiet account", icon: "user", onclick: openAccount },
-			h("span", { class: "wide" }, session.token?.meta?.username ?? session.token?.display_name),
-			session.expiresAt > 0 &&
-				h("span", { class: remaining < 300 ? "wide warning" : "wide muted" }, `${formatSpan(Math.max(remaining, 0))} left`)),
-		Button({ kind: "quiet", icon: "logout", label: "Log out", onclick: logOut }),
-	];
-}
-
-function openAccount() {
-	const { display_name: name, policies, identity_policies: inherited, path, accessor, renewable } = session.token;
-	openDialog("Your token", (close) => h("div", { class: "stack tight" },
-		Properties([
-			["Name", name],
-			["Policies", [...policies, ...(inherited ?? [])].join(", ")],
-			["Expires", session.expiresAt ? Time(session.expiresAt) : "Never"],
-			["Created by", h("code", null, path)],
-			accessor && ["Accessor", h("code", null, accessor)],
-		]),
-		h("div", { class: "actions" },
-			Button({ icon: "copy", onclick: () => copyText(getToken(), "your token").then(close) }, "Copy token"),
-			renewable && Button({ icon: "clock", onclick: reportErrors(renew) }, "Renew"))));
 }

@@ -12,7 +12,7 @@ from support.harness.node import running_node
 from strongroom_node.http import ui
 from strongroom_node.http.settings import CORSSettings
 
-FILES = sorted(path for path in ui.DIRECTORY.rglob("*") if path.is_file())
+FILES = sorted(path for path in ui.DIRECTORY.rglob("*") if path.is_file() and path.suffix != ".ts")
 MODULES = [f"/ui/{path.relative_to(ui.DIRECTORY)}" for path in FILES if path.suffix == ".js"]
 LOGIN_BYTES_MAX = 80_000
 PAGE_BYTES_MAX = 150_000
@@ -36,12 +36,23 @@ async def test_every_response_has_the_security_headers():
             assert response["Cache-Control"] == "no-store"
 
 
-def test_no_ui_file_parses_html_evaluates_code_stores_data_or_references_another_host():
+def test_no_ui_file_parses_html_evaluates_code_sets_a_cookie_or_references_another_host():
     forbidden = re.compile(
-        r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function|localStorage|sessionStorage"
+        r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function"
         r"|indexedDB|document\.cookie|console\.|https?://(?!www\.w3\.org/2000/svg)\w"
     )
     assert not {path.name: match[0] for path in FILES if (match := forbidden.search(path.read_text()))}
+
+
+def test_only_one_module_uses_web_storage():
+    assert [path.name for path in FILES if re.search(r"\b(local|session)Storage", path.read_text())] == ["storage.js"]
+
+
+@pytest.mark.parametrize("is_disabled", [True, False])
+async def test_the_page_says_whether_session_storage_is_disabled(is_disabled):
+    async with edge(ui=True, disable_ui_session_storage=is_disabled) as node:
+        page = (await (await node.connect()).get("/ui/")).body
+        assert (b'<meta name="disable-session-storage">' in page) == is_disabled
 
 
 def collect_imports(module, *, has_dynamic=False, loaded=frozenset()):
@@ -62,7 +73,7 @@ def measure_gzipped(files):
 
 def test_the_login_and_each_page_stay_within_their_download_budgets():
     root = ui.DIRECTORY.resolve()
-    login = collect_imports(root / "app.js") | {root / "index.html", root / "app.css"}
+    login = collect_imports(root / "app.js") | {root / "index.html", *root.rglob("*.css")}
     assert measure_gzipped(login) <= LOGIN_BYTES_MAX
     shell = collect_imports(root / "shell.js", has_dynamic=True, loaded=login)
     counted = login | shell

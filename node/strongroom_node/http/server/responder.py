@@ -54,7 +54,8 @@ class Responder(ABC):
     def apply_settings(self, settings: ListenerSettings) -> None:
         """Apply new settings from the next request on."""
         self.settings = settings
-        self._ui_assets = load_assets() if settings.ui and not settings.metrics_only else None
+        has_ui = settings.ui and not settings.metrics_only
+        self._ui_assets = load_assets(disable_session_storage=settings.disable_ui_session_storage) if has_ui else None
         self.local: dict[str, local.LocalHandler] = {} if settings.metrics_only else dict(local.STATUS_HANDLERS)
         if settings.metrics_unauthenticated and not settings.metrics_disallowed:
             self.local[_METRICS] = local.handle_metrics

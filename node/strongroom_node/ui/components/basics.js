@@ -2,6 +2,8 @@
 
 import { h } from "../render.js";
 
+/** @import { Content } from "../render.js" */
+
 const circle = (x, y, r) => `M${x - r} ${y}a${r} ${r} 0 1 0 ${2 * r} 0a${r} ${r} 0 1 0 ${-2 * r} 0`;
 const RING = circle(12, 12, 9);
 const EYE = `M2 12c5-9 15-9 20 0-5 9-15 9-20 0${circle(12, 12, 3)}`;
@@ -33,6 +35,7 @@ const ICONS = {
 	undo: "M8 5l-4 4 4 4M4 9h11a5 5 0 0 1 0 10h-5",
 	download: "M12 4v11M7 11l5 5 5-5M5 20h14",
 	logout: "M10 4H5v16h5M10 12h10M16 8l4 4-4 4",
+	pin: "M9 4h6l-1 6 4 4H6l4-4zM12 14v7",
 	plus: "M12 5v14M5 12h14",
 	close: "M6 6l12 12M18 6L6 18",
 	menu: "M4 7h16M4 12h16M4 17h16",
@@ -49,7 +52,10 @@ export const Icon = (name) =>
 
 export const Brand = () => h("span", { class: "brand" }, h("span", { class: "logo" }, Icon("logo")), "Strongroom");
 
-/** Draw a button, or with `href` a link. `kind` is `primary`, `danger` or `quiet`. Without text, give a `label`. */
+/**
+ * Draw a button, or with `href` a link. `kind` is `primary`, `danger` or `quiet`. Without text, give a `label`.
+ * @param {{kind?: string, icon?: string, label?: string, busy?: boolean, [attribute: string]: any}} options
+ */
 export function Button({ kind = "", icon, label, busy, ...props }, ...text) {
 	const tag = props.href ? "a" : "button";
 	const common = { class: `button ${kind} ${text.length ? "" : "square"}`, "aria-label": label, title: label };
@@ -67,7 +73,10 @@ export const Notice = (tone, ...content) =>
 /** Stops the browser from completing or correcting what is typed. */
 export const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
 
-/** Draw a control with its label above, and its error and help below. Other properties go to the control. */
+/**
+ * Draw a control with its label above, and its error and help below. Other properties go to the control.
+ * @param {{id: string, label: Content, help?: Content, error?: Content, tag?: string, [attribute: string]: any}} options
+ */
 export function Field({ id, label, help, error, tag = "input", ...props }, ...children) {
 	const described = [error && `${id}-error`, help && `${id}-help`].filter(Boolean).join(" ");
 	const aria = { "aria-invalid": error ? true : null, "aria-describedby": described || null };

@@ -36,6 +36,7 @@ export function DialogLayer() {
 /**
  * Ask for confirmation, then `run`; an error stays in the dialog. With `name`, the action is irreversible, and the user
  * must type that name. `text` may be a view. Resolves to whether the action succeeded.
+ * @param {{title: string, text: any, action: string, name?: string, run: () => unknown, kind?: string}} options
  */
 export async function confirmAction({ title, text, action, name, run, kind = "danger" }) {
 	const state = { typed: "", mismatch: "", error: "", isBusy: false };

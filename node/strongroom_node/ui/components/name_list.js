@@ -14,6 +14,7 @@ const SCAN_NAMES = 5000; // per request while a filter needs all names
 /**
  * Load the first page of the list at `path`, and return its view. `target(name)` is a name's route or null, `empty` the
  * view of an empty list, and `columns(info)` returns further columns, given the list's `key_info`.
+ * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, icon?: string, empty?: () => any, columns?: (info: object) => object[]}} options
  */
 export async function openNameList({ path, signal, target, icon, empty, columns = () => [] }) {
 	const state = { names: new Set(), info: {}, last: "", isComplete: false, filter: "", shown: PAGE_NAMES, error: "" };

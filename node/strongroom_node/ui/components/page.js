@@ -9,9 +9,12 @@ import { Button, Field, Icon, Notice, Options } from "./basics.js";
 import { openDialog } from "./dialog.js";
 import { copyText } from "./status.js";
 
+/** @import { Content } from "../render.js" */
+
 /**
  * Draw a page. `crumbs` are `[text, path]` pairs that together spell the CLI path. `requests` returns the requests
  * that "Copy as" offers (see copy_as.js), each with a `label`.
+ * @param {{title: string, summary?: Content, badge?: Content, crumbs?: string[][], actions?: Content, requests?: () => object[], tabs?: object[]}} options
  */
 export function Page({ title, summary, badge, crumbs, actions, requests, tabs }, ...content) {
 	document.title = `${title} · Strongroom`;
@@ -46,6 +49,7 @@ function Breadcrumbs(crumbs) {
 export const Tabs = (tabs) => h("nav", { class: "tabs", "aria-label": "Views" }, tabs.filter(Boolean).map(
 	({ text, href, isCurrent }) => h("a", { href, "aria-current": isCurrent ? "page" : null }, text)));
 
+/** @param {{title: Content, actions?: Content}} options */
 export const Section = ({ title, actions }, ...content) =>
 	h("section", { class: "stack tight" },
 		h("div", { class: "title" }, h("h2", null, title), h("div", { class: "actions" }, actions)), content);
@@ -76,7 +80,10 @@ function openCopyAs(candidates) {
 			"Secret values are left out. Replace each <placeholder>; the CLI reads a value of “-” from standard input.")));
 }
 
-/** Say what belongs in an empty list. `command` is the CLI command that creates the first entry. */
+/**
+ * Say what belongs in an empty list. `command` is the CLI command that creates the first entry.
+ * @param {{icon?: string, title: Content, text?: Content, action?: Content, command?: string}} options
+ */
 export const Empty = ({ icon = "box", title, text, action, command }) => h("div", { class: "empty" },
 	Icon(icon), h("h2", null, title), text && h("p", { class: "muted" }, text), action,
 	command && CodeBlock(command, "command"));

@@ -27,7 +27,7 @@ function download(name, text) {
 const DownloadButton = (name, text) =>
 	Button({ kind: "quiet", icon: "download", label: `Download ${name}`, onclick: () => download(`${name}.pem`, `${text.trim()}\n`) });
 
-const Moment = (time) => new Date(time) > 0
+const Moment = (time) => new Date(time).getTime() > 0
 	? [formatTime(time), " ", h("span", { class: "muted" }, "(", Time(time), ")")] : h("span", { class: "muted" }, "Never");
 
 function Text(name, text) {

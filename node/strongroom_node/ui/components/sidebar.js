@@ -1,48 +1,48 @@
-// The navigation: mounts, then the registered pages by group.
+// The navigation: a few mounts, then the registered pages in fixed sections. It fits a window of 720 px.
 
-import { catalog } from "../catalog.js";
+import { catalog, findMount } from "../catalog.js";
 import { listPermitted } from "../pages/registry.js";
 import { h } from "../render.js";
-import { currentNamespace, link, navigate } from "../router.js";
-import { session } from "../session.js";
-import { Brand, Field, Icon, Options } from "./basics.js";
+import { link } from "../router.js";
+import { listPinnedMounts, listRecentPaths } from "../shortlist.js";
+import { Brand, Icon } from "./basics.js";
 
-const MOUNTS_MAX = 12; // per group; the home page lists and filters all of them
-const GROUPS = ["Secrets engines", "Auth methods", "Access", "Operations"];
+const MOUNTS_MAX = 4;
+const SECTIONS = ["", "Secrets", "Access", "Operations", "Administration"];
+const COLLAPSED_SECTION = "Administration";
+let isExpanded = false;
 
-function listEntries(group, path) {
-	const mounts = catalog.mounts.filter((mount) =>
-		!["system", "identity"].includes(mount.type) && group === GROUPS[Number(mount.isAuth)]);
-	const shown = mounts.filter((mount, index) => index < MOUNTS_MAX || path.startsWith(mount.path));
-	return [
-		...shown.map((mount) => ({ ...mount, title: mount.path.replace(/^auth\/|\/$/g, "") })),
-		...(shown.length < mounts.length ? [{ path: "", icon: "menu", title: `${mounts.length - shown.length} more` }] : []),
-		...listPermitted().filter((page) => page.menu?.group === group).map((page) => ({ ...page.menu, path: page.path })),
-	];
+/** Select the mounts to show: pinned ones, then recent ones, then any. They keep their order, so that no link moves. */
+function selectMounts() {
+	const engines = catalog.mounts.filter((mount) => !mount.isAuth && !["system", "identity"].includes(mount.type));
+	const preferred = [...listPinnedMounts(), ...listRecentPaths()].map(findMount);
+	const selected = [...new Set([...preferred, ...engines])].filter((mount) => engines.includes(mount)).slice(0, MOUNTS_MAX);
+	return engines.filter((mount) => selected.includes(mount)).map((mount) => ({ ...mount, title: mount.path.slice(0, -1) }));
 }
 
-function NamespacePicker() {
-	const value = currentNamespace();
-	const paths = [...new Set([...catalog.namespaces, value])];
-	const onchange = (event) => navigate("", { namespace: event.target.value });
-	return paths.some(Boolean) && Field({ id: "namespace", label: "Namespace", tag: "select", value, onchange },
-		Options(paths.map((path) => [path, path || "root"])));
+function listEntries(section) {
+	const pages = listPermitted().filter((page) => page.menu?.group === section);
+	return [...(section === "Secrets" ? selectMounts() : []), ...pages.map((page) => ({ ...page.menu, id: page.id, path: page.path }))];
+}
+
+function findCurrentEntry(entries, path, pageID) {
+	const mountEntry = entries.find((entry) => !entry.id && `${path}/`.startsWith(entry.path));
+	const listID = findMount(path)?.isAuth ? "auth-methods" : "engines";
+	return mountEntry ?? entries.find((entry) => entry.id === pageID) ?? entries.find((entry) =>
+		entry.id === listID && !["system", undefined].includes(findMount(path)?.type));
 }
 
 export function Sidebar({ path, pageID, onclick }) {
-	const Entry = (entry, isCurrent) => h("li", null,
-		h("a", { href: link(entry.path), "aria-current": isCurrent ? "page" : null, onclick },
+	const sections = SECTIONS.map((title) => ({ title, entries: listEntries(title) })).filter(({ entries }) => entries.length);
+	const current = findCurrentEntry(sections.flatMap(({ entries }) => entries), path, pageID);
+	const Entry = (entry) => h("li", { key: entry.path },
+		h("a", { href: link(entry.path), "aria-current": entry === current ? "page" : null, onclick },
 			Icon(entry.icon), h("span", null, entry.title)));
-	const groups = GROUPS.map((group) => [group, listEntries(group, path)]).filter(([, entries]) => entries.length);
-	const [current] = groups.flatMap(([, entries]) => entries)
-		.filter((entry) => entry.path && (entry.path === "sys/" ? pageID === "tools" : `${path}/`.startsWith(entry.path)))
-		.sort((a, b) => b.path.length - a.path.length);
-	return h("nav", { class: "sidebar", id: "sidebar", "aria-label": "Main" },
-		Brand(),
-		NamespacePicker(),
-		h("ul", null, Entry({ path: "", icon: "home", title: "Home" }, path === "")),
-		groups.map(([group, entries]) => h("div", { key: group },
-			h("p", { class: "caption" }, group),
-			h("ul", { "aria-label": group }, entries.map((entry) => Entry(entry, entry === current))))),
-		h("p", { class: "help version" }, session.seal?.cluster_name, h("br"), session.seal?.version));
+	function Section({ title, entries }) {
+		const list = h("ul", { "aria-label": title || null }, entries.map(Entry));
+		if (title !== COLLAPSED_SECTION) return h("div", { key: title }, title && h("p", { class: "caption" }, title), list);
+		return h("details", { key: title, open: isExpanded || entries.includes(current), ontoggle: (event) => (isExpanded = event.target.open) },
+			h("summary", { class: "caption" }, title), list);
+	}
+	return h("nav", { class: "sidebar", id: "sidebar", "aria-label": "Main" }, Brand(), sections.map(Section));
 }

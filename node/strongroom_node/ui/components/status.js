@@ -23,9 +23,9 @@ export function announce(text, tone = "ok", pending = null) {
 
 /**
  * Report a change and offer to undo it. `effect` says what undoing does. `undo` throws if the data has changed again;
- * after it succeeds, `then` runs. `path`, and `view` if only one shows it, are the route of the changed item.
+ * after it succeeds, `afterUndo` runs. `path`, and `view` if only one shows it, are the route of the changed item.
  */
-export const offerUndo = (offer) => show({ tone: "ok", then: reload, ...offer });
+export const offerUndo = (offer) => show({ tone: "ok", afterUndo: reload, ...offer });
 
 /** Return whether the current page shows the item that undoing would change, and is not its editor. */
 export function isUndoOnPage() {
@@ -46,7 +46,7 @@ export async function undoLast() {
 	try {
 		await offer.undo();
 		announce("Undone.");
-		await offer.then();
+		await offer.afterUndo();
 	} catch (error) {
 		announce(`Not undone: ${error.message}`, "danger");
 	}
@@ -78,7 +78,7 @@ export async function copyText(text, what) {
 }
 
 /** Draw the current message. `hasShortcut` says whether the keyboard shortcut would undo the change now. */
-export function StatusRegion({ hasShortcut } = {}) {
+export function StatusRegion({ hasShortcut = false } = {}) {
 	return h("div", { class: "status", role: "status" }, current && h("div", { class: `toast ${current.tone}` },
 		Icon(current.tone),
 		h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),

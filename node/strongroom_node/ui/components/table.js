@@ -5,6 +5,7 @@ import { h } from "../render.js";
 /**
  * Draw `rows`. A column is `{title, cell(row), class}`; the class `end` aligns right and hides the title, for buttons,
  * and `number` aligns right. `key(row)` identifies a row.
+ * @param {{label: string, columns: any[], rows: any[], key?: (row: any) => unknown}} options
  */
 export function Table({ label, columns, rows, key }) {
 	const shown = columns.filter(Boolean);

@@ -20,7 +20,7 @@ async function lacksFileDevice() {
 
 function Entries(entries) {
 	// Steps overlap in time, and nodes that share a file report the same request.
-	const rows = [...new Map(entries.map((entry) => [entry.request_id, entry])).values()].sort((a, b) => new Date(b.time) - new Date(a.time));
+	const rows = [...new Map(entries.map((entry) => [entry.request_id, entry])).values()].sort((a, b) => Date.parse(b.time) - Date.parse(a.time));
 	return Table({ label: "Requests", rows, key: (row) => row.request_id, columns: [
 		{ title: "Time", cell: (row) => h("time", { title: formatTime(row.time) }, new Date(row.time).toLocaleString()) },
 		{ title: "Caller", cell: (row) => h("span", { title: row.policies.join(", ") }, row.display_name || "no valid token", row.role && ` (${row.role})`) },
@@ -39,7 +39,7 @@ export default async function openAudit({ query, signal }) {
 	const target = query.path;
 	const state = { path: target ?? "", hours: PERIODS.find(([hours]) => hours === query.hours)?.[0] ?? "24" };
 	const hasNoDevice = await lacksFileDevice();
-	const from = state.hours === "all" ? undefined : new Date(Date.now() - state.hours * 3_600_000).toISOString();
+	const from = state.hours === "all" ? undefined : new Date(Date.now() - Number(state.hours) * 3_600_000).toISOString();
 	const nodes = new Map();
 	const scan = target && !hasNoDevice && startScan({ signal, async step(after) {
 		const { data } = await write(PATH, { path: target, from, after }, signal);

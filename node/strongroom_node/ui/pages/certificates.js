@@ -13,12 +13,12 @@ const DAY_MS = 86_400_000;
 const PERIOD_DAYS = [7, 30, 90, 365];
 
 function Expiry({ not_after: time, revoked }) {
-	const days = (new Date(time) - Date.now()) / DAY_MS;
+	const days = (Date.parse(time) - Date.now()) / DAY_MS;
 	return revoked ? Badge("", "Revoked") : Badge(days < 7 ? "danger" : days < 30 ? "warning" : "", Time(time));
 }
 
 const Certificates = (rows) => Table({ label: "Certificates", key: (row) => row.mount + row.serial,
-	rows: rows.toSorted((a, b) => new Date(a.not_after) - new Date(b.not_after)), columns: [
+	rows: rows.toSorted((a, b) => Date.parse(a.not_after) - Date.parse(b.not_after)), columns: [
 		{ title: "Certificate", cell: ({ mount, serial, common_name: name, names }) =>
 			h("a", { href: link(`${mount}cert/${serial}`), title: names.join(", ") }, name || names[0] || serial) },
 		{ title: "Expires", cell: Expiry },

@@ -50,7 +50,7 @@ async function explain(state) {
 		const can = await loadCapabilities(result.policies.map((name) => POLICIES + name));
 		// Every token has the default policy, so it is the last choice for a new rule.
 		const editable = result.policies.filter((name) => name !== "root" && can(POLICIES + name, "read", "update"))
-			.sort((a, b) => (a === "default") - (b === "default"));
+			.sort((a, b) => Number(a === "default") - Number(b === "default"));
 		Object.assign(outcome, { result, can, editable, policy: editable.find((name) => name === result.rules[0]?.policy) ?? editable[0] });
 	} catch (error) {
 		outcome.error = error;
@@ -71,7 +71,7 @@ async function preview(state) {
 		await requireUnchanged(readText, before, name);
 		await write(POLICIES + name, { policy: after });
 		await offerRevert({ name, path: POLICIES + name, text: `Saved policy ${name}.`, effect: "Undo restores the previous text.", read: readText,
-			revert: () => write(POLICIES + name, { policy: before }), then: () => state.signal.aborted || explain(state) });
+			revert: () => write(POLICIES + name, { policy: before }), afterUndo: () => state.signal.aborted || explain(state) });
 	}
 	if (await confirmAction({ title: `Preview of ${name}`, text, action: "Save policy", kind: "primary", run })) await explain(state);
 }

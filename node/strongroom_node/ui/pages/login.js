@@ -3,14 +3,17 @@
 import { send } from "../api.js";
 import { Button, Field, focus, Notice, Options, Standalone } from "../components/basics.js";
 import { h, redraw } from "../render.js";
-import { currentRoute, setNamespace } from "../router.js";
+import { currentNamespace, currentRoute, setNamespace } from "../router.js";
 import { logIn, session } from "../session.js";
+import { preferences } from "../storage.js";
 
 const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP", oidc: "OIDC", okta: "Okta", radius: "RADIUS" };
 
 /** Return the view of the login. `purpose` is a sentence that says why the user is asked to log in. */
 export function openLogin(purpose) {
-	const state = { choice: "token", advertised: {}, values: {}, mfa: null, error: "", isBusy: false };
+	const { choice = "token", mount, namespace } = preferences.load("lastLogin") ?? {};
+	if (namespace && !purpose && !location.hash) setNamespace(namespace);
+	const state = { choice, advertised: {}, values: { mount }, mfa: null, error: "", isBusy: false };
 	document.title = "Log in · Strongroom";
 	loadMethods(state);
 	return () => Standalone(state.mfa ? "Verify your identity" : "Log in",
@@ -113,6 +116,7 @@ async function submit(state) {
 	try {
 		if (isToken && /[^ -~]/.test(state.values.token.trim())) throw new Error("A token has only ASCII characters.");
 		const auth = isToken ? { client_token: state.values.token.trim() } : await authenticate(state);
+		if (!state.mfa) preferences.save("lastLogin", { choice: state.choice, mount: state.values.mount, namespace: currentNamespace() });
 		if (auth.mfa_requirement) Object.assign(state, { mfa: auth.mfa_requirement, values: {} });
 		else await logIn(auth.client_token, { isOwned: !isToken });
 	} catch (error) {

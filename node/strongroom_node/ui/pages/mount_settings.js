@@ -29,7 +29,7 @@ async function loadFields(mount) {
 	const tune = describeMount(await loadDocument("sys/"), "sys/").find(({ template }) => template === "sys/mounts/{path}/tune");
 	return tune.fields.filter(({ name }) => name !== "plugin_version" && (mount.isAuth || !AUTH_ONLY.includes(name)))
 		.map((field) => ({ ...field, ...OVERRIDES[field.name] }))
-		.sort((a, b) => (b.name === "description") - (a.name === "description"));
+		.sort((a, b) => Number(b.name === "description") - Number(a.name === "description"));
 }
 
 export default async function openSettings(page) {

@@ -78,7 +78,7 @@ export async function openAuthorize(provider, namespace, signal) {
 	try {
 		const { prompt, ...body } = query;
 		// The server then accepts only a token that was created after this page opened.
-		if (prompts.includes("login")) body.max_age = Math.ceil((Date.now() - openedAt) / 1000) + 1;
+		if (prompts.includes("login")) body.max_age = String(Math.ceil((Date.now() - openedAt) / 1000) + 1);
 		const { code } = await send({ method: "POST", path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`, body, namespace });
 		return redirect(query, { code });
 	} catch (failure) {

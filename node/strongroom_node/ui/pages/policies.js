@@ -69,7 +69,7 @@ async function confirmDeletion(name, isReversible) {
 		await remove(BASE + name);
 		if (!isReversible) return announce(`Deleted policy ${name}.`);
 		await offerRevert({ name, path: BASE + name, text: `Deleted policy ${name}.`, effect: "Undo writes it again.", read: () => readText(name),
-			revert: () => write(BASE + name, { policy: before }), then: () => navigate(BASE + name) });
+			revert: () => write(BASE + name, { policy: before }), afterUndo: () => navigate(BASE + name) });
 	}
 	const text = "Tokens with this policy immediately lose what it grants.";
 	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name: isReversible ? null : name, run })) navigate(BASE);
@@ -85,7 +85,7 @@ async function savePolicy(name, before, text) {
 	if (before !== null) {
 		await offerRevert({ ...message, effect: "Undo restores the previous text.", revert: () => write(path, { policy: before }) });
 	} else if (can(path, "read", "delete")) {
-		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(path), then: () => navigate(BASE) });
+		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(path), afterUndo: () => navigate(BASE) });
 	} else {
 		announce(message.text);
 	}

@@ -4,7 +4,7 @@
 //   path       The page's route. `matches(path, mount)` claims further routes.
 //   endpoint   An OpenAPI path of `sys/`. Without it the page is hidden, as in a namespace or during an upgrade.
 //   when       A further condition, such as a mount of some type.
-//   menu       `{group, title, icon}` of the sidebar entry, shown if the token has `needs`: `[path, ...capabilities]`.
+//   menu       `{group, title, icon}` of the sidebar entry (see SECTIONS in sidebar.js), shown if the token has `needs`: `[path, ...capabilities]`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
 //   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/samples/ui.py creates their data.
@@ -16,7 +16,9 @@ import { link } from "../router.js";
 export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
 export const PAGES = [
-	{ id: "home", path: "", load: () => import("./home.js") },
+	{ id: "home", path: "", menu: { group: "", title: "Home", icon: "home" }, load: () => import("./home.js") },
+	{ id: "engines", path: "sys/mounts/", menu: { group: "Secrets", title: "All engines", icon: "menu" }, load: () => import("./mounts.js") },
+	{ id: "auth-methods", path: "sys/auth/", menu: { group: "Access", title: "Auth methods", icon: "key" }, load: () => import("./mounts.js") },
 	{
 		id: "enable", path: "sys/mounts", matches: (path) => path === "sys/auth", load: () => import("./mount_enable.js"),
 		examples: ["sys/auth", "sys/mounts?type=pki"],
@@ -64,7 +66,7 @@ export const PAGES = [
 	// Pages with a path of their own go above this line.
 	{
 		id: "tools", path: "sys/", matches: (path) => SYSTEM_TOOLS.test(path), when: () => Boolean(findMount("sys/")),
-		menu: { group: "Operations", title: "Tools", icon: "settings" }, load: () => import("./generic/index.js"),
+		menu: { group: "Administration", title: "Tools", icon: "settings" }, load: () => import("./generic/index.js"),
 	},
 	{
 		id: "kv", matches: (_, mount) => ["kv", "generic", "cubbyhole"].includes(mount?.type), load: () => import("./kv/index.js"),

@@ -27,8 +27,9 @@ export function Diagram({ nodes, history, isStale }) {
 	const isRing = standbys.length > 2;
 	const width = innerWidth < 960 ? 326 : 640;
 	const radius = { x: width / 2 - 50, y: isRing ? 150 : 0 };
+	/** @returns {[number, number]} */
 	function locate(node) {
-		const angle = Math.PI * (1 + (2 * standbys.indexOf(node) + isRing) / standbys.length);
+		const angle = Math.PI * (1 + (2 * standbys.indexOf(node) + Number(isRing)) / standbys.length);
 		return node.active_node ? [0, 0] : [radius.x * Math.cos(angle), radius.y * Math.sin(angle)];
 	}
 	const classify = (node) => `${isStale ? "" : node.tone} ${node.status === "Unreachable" || isStale ? "dashed" : ""}`;

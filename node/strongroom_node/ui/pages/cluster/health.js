@@ -9,7 +9,7 @@ const LAG_SECONDS_MAX = 3; // above the 2 s between two measurements
 function assessNode(node, server, now) {
 	// A current disk status proves a recent echo, even if the browser's clock is wrong.
 	const isSilent = server ? server.node_status !== "alive" || parseFloat(server.last_contact) > SILENCE_MS_MAX
-		: !node.disk_status && !(now - new Date(node.last_echo ?? 0) < ECHO_AGE_MS_MAX);
+		: !node.disk_status && !(now - new Date(node.last_echo ?? 0).getTime() < ECHO_AGE_MS_MAX);
 	if (isSilent && !node.active_node) return ["danger", "Unreachable"];
 	if (node.disk_status === "full") return ["danger", "Disk full"];
 	if (node.lag_seconds > LAG_SECONDS_MAX || server?.healthy === false) return ["warning", "Lagging"];

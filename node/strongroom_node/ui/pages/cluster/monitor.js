@@ -13,7 +13,7 @@ const IDLE_INTERVAL_MS = 30_000; // every poll is an entry in the audit log
 const TIMEOUT_MS = 3000; // a standby holds a request while it waits for a leader
 
 /** The result of `assessCluster`. If `isStale`, the nodes are those of the last successful poll. */
-export const cluster = { nodes: [], history: [], polledAt: 0 };
+export const cluster = { nodes: [], history: [], polledAt: 0, isStale: false };
 let polling = null;
 let access = null; // the capabilities of the token that they were loaded for
 
@@ -38,7 +38,7 @@ export const poll = () => (polling ??= update().finally(() => (polling = null)))
 
 async function update() {
 	const now = (cluster.polledAt = Date.now());
-	let error = null;
+	let error = /** @type {import("../../api.js").APIError | null} */ (null);
 	const health = await load(AbortSignal.timeout(TIMEOUT_MS)).catch((failure) => void (error = failure));
 	const [title, detail] = error?.status === 0 ? ["No connection", "the node that serves this page is unreachable"]
 		: error?.status < 500 ? ["Unknown", error.message]

@@ -74,10 +74,10 @@ async function save({ endpoint, target, before, isNew }, request) {
 	const response = await send(request);
 	const text = [`${isNew ? "Created" : "Saved"} ${name}.`, ...(response.warnings ?? [])].join(" ");
 	if (isReadable && isNew && endpoint.isSetting && endpoint.canDelete && isAllowed(can, endpoint, path, "delete")) {
-		const then = () => navigate(endpoint.list ? `${path.slice(0, path.lastIndexOf("/"))}/` : path);
-		await offerRevert({ name, path, text, effect: "Undo deletes it.", read, revert: () => remove(path), then });
+		const afterUndo = () => navigate(endpoint.list ? `${path.slice(0, path.lastIndexOf("/"))}/` : path);
+		await offerRevert({ name, path, text, effect: "Undo deletes it.", read, revert: () => remove(path), afterUndo });
 	} else if (before && !request.secrets.length) {
-		await offerRevert({ name, path, text, effect: "Undo restores the previous settings.", read, then: () => navigate(path),
+		await offerRevert({ name, path, text, effect: "Undo restores the previous settings.", read, afterUndo: () => navigate(path),
 			revert: () => revert(request, target.fields.filter((field) => field.name in changed), before, read) });
 	} else {
 		announce(text, response.warnings?.length ? "warning" : "ok");

@@ -100,7 +100,7 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
 		const before = await readValues();
 		await remove(path);
 		await offerRevert({ name, path, text: `Deleted ${name}.`, effect: "Undo creates it again with the same settings.",
-			read: readValues, revert: () => write(path, before), then: () => navigate(path) });
+			read: readValues, revert: () => write(path, before), afterUndo: () => navigate(path) });
 	}
 	const text = isReversible ? "You can undo this afterwards." : `${path} will be deleted, with everything that depends on it.`;
 	const typed = isReversible ? null : path.split("/").at(-1);

@@ -48,7 +48,7 @@ export async function openEditor(page, location) {
 	const isFolder = location.path.endsWith("/");
 	const base = isFolder ? { before: null, cas: 0 } : await loadBase(location, await loadPermissions(location));
 	const isNew = base.cas === 0;
-	const state = { ...base, name: location.name, rows: createRows(base.before?.data ?? {}), removed: [], json: null, errors: {} };
+	const state = { ...base, name: location.name, rows: createRows(base.before?.data ?? {}), removed: [], json: null, errors: {}, isEdited: false, isBusy: false };
 	page.guard(() => state.isEdited);
 	const locateTarget = () => (isFolder ? locate(location.mount, location.mount.path + state.name.trim().replace(/^\//, "")) : location);
 	function requests() {

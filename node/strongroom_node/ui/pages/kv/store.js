@@ -34,7 +34,7 @@ export async function readSecret(secret, version) {
 
 /** Return `live`, `deleted` or `destroyed`. A deletion time in the future comes from `delete_version_after`. */
 export function describeState({ destroyed, deletion_time: time }) {
-	return destroyed ? "destroyed" : time && new Date(time) <= Date.now() ? "deleted" : "live";
+	return destroyed ? "destroyed" : time && Date.parse(time) <= Date.now() ? "deleted" : "live";
 }
 
 const buildCommand = (secret, verb, ...flags) => secret.mount.type === "cubbyhole" ? undefined
@@ -66,7 +66,7 @@ async function requireVersion(secret, version) {
 
 /** Write `data` in place of `before`, which is the result of `readSecret` or undefined if unknown, and offer to undo it. */
 export async function saveSecret(secret, may, before, data, cas) {
-	const then = () => navigate(secret.path);
+	const afterUndo = () => navigate(secret.path);
 	if (!secret.isVersioned) return saveUnversioned(secret, may, before, data);
 	const { version } = (await send(buildWrite(secret, data, cas))).data;
 	const text = `Saved version ${version} of ${secret.name}.`;
@@ -74,10 +74,10 @@ export async function saveSecret(secret, may, before, data, cas) {
 		const undo = () => send(buildWrite(secret, before.data, version)).catch((error) => {
 			throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
 		});
-		offerUndo({ path: secret.path, text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, then });
+		offerUndo({ path: secret.path, text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, afterUndo });
 	} else if (may.read && (may.deleteVersion || may.delete)) {
 		const undo = () => requireVersion(secret, version).then(() => deleteVersion(secret, may, version));
-		offerUndo({ path: secret.path, text, effect: `Undo deletes version ${version}.`, undo, then });
+		offerUndo({ path: secret.path, text, effect: `Undo deletes version ${version}.`, undo, afterUndo });
 	} else {
 		announce(text);
 	}
@@ -90,7 +90,7 @@ async function saveUnversioned(secret, may, before, data) {
 	if (before) {
 		await offerRevert({ ...message, effect: "Undo writes the previous data.", revert: () => write(secret.path, before.data) });
 	} else if (may.read && may.delete) {
-		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(secret.path), then: () => navigate(secret.folder) });
+		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(secret.path), afterUndo: () => navigate(secret.folder) });
 	} else {
 		announce(message.text);
 	}
@@ -109,7 +109,7 @@ export async function deleteSecret(secret, may, version) {
 	if (secret.isVersioned && may.read && !may.deleteVersion) await requireVersion(secret, version);
 	await deleteVersion(secret, may, version);
 	if (!canUndoDeletion(secret, may)) return announce(text);
-	await offerRevert({ name: secret.name, path: secret.path, text, then: () => navigate(secret.path),
+	await offerRevert({ name: secret.name, path: secret.path, text, afterUndo: () => navigate(secret.path),
 		effect: version ? "Undo undeletes it." : "Undo writes it again.",
 		read: async () => (secret.isVersioned ? (await readSecret(secret))?.metadata.version ?? null : readSecret(secret)),
 		revert: () => (version ? write(secret.api.undelete, { versions: [version] }) : write(secret.path, before.data)) });
