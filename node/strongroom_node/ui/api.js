@@ -28,7 +28,9 @@ export class APIError extends Error {
 export function parseJSON(text, isExact = false) {
 	if (!JSON.rawJSON || !(isExact || /\d{16}/.test(text))) return JSON.parse(text);
 	const isAltered = (value, source) =>
-		isExact ? typeof value === "number" && String(value) !== source : Number.isInteger(value) && !Number.isSafeInteger(value);
+		isExact
+			? typeof value === "number" && String(value) !== source
+			: Number.isInteger(value) && !Number.isSafeInteger(value);
 	return JSON.parse(text, (_, value, { source }) => (isAltered(value, source) ? JSON.rawJSON(source) : value));
 }
 
@@ -78,7 +80,8 @@ function decodeResponse(request, response, text, isRead) {
 	const body = text && isJSON ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	if (status < 300) return body;
 	// The 404 for a deleted version of a secret still describes that version.
-	if (status === 404 && isRead && body.errors?.[0] !== "namespace not found") return Object.keys(body.data ?? {}).length ? body : null;
+	if (status === 404 && isRead && body.errors?.[0] !== "namespace not found")
+		return Object.keys(body.data ?? {}).length ? body : null;
 	const message = body.errors?.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
 	const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
 	if (request.token === undefined) events.dispatchEvent(new CustomEvent("error", { detail: error }));
@@ -108,7 +111,9 @@ export async function loadCapabilities(paths) {
 	const unique = [...new Set(paths)];
 	try {
 		for (let start = 0; start < unique.length; start += CAPABILITY_PATHS_MAX) {
-			const { data } = await write("sys/capabilities-self", { paths: unique.slice(start, start + CAPABILITY_PATHS_MAX) });
+			const { data } = await write("sys/capabilities-self", {
+				paths: unique.slice(start, start + CAPABILITY_PATHS_MAX),
+			});
 			for (const [path, capabilities] of Object.entries(data)) granted.set(path, capabilities);
 		}
 	} catch (error) {

@@ -7,13 +7,15 @@ import { isSealed, session, sessionEvents, startSession } from "./session.js";
 import { restoreTheme } from "./theme.js";
 
 const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
-const [, issuerNamespace, provider] = vaultPath?.match(/^(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/authorize$/) ?? [];
+const [, issuerNamespace, provider] =
+	vaultPath?.match(/^(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/authorize$/) ?? [];
 let view = () => null;
 let controller = new AbortController();
 
 async function openScreen(signal) {
 	if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
-	if (provider && !isSealed()) return (await import("./pages/oidc.js")).openAuthorize(provider, decodeURI(issuerNamespace ?? ""), signal);
+	if (provider && !isSealed())
+		return (await import("./pages/oidc.js")).openAuthorize(provider, decodeURI(issuerNamespace ?? ""), signal);
 	if (!session.token && !isSealed()) return openLogin();
 	return (await import("./shell.js")).openShell(signal);
 }

@@ -4,14 +4,34 @@ import { loadCapabilities, read, send } from "./api.js";
 import { session } from "./session.js";
 
 const ICONS = {
-	kv: "key", generic: "key", cubbyhole: "box", database: "database", pki: "certificate", cert: "certificate",
-	aws: "cloud", ssh: "terminal", totp: "clock", transit: "swap", rabbitmq: "swap", identity: "user", token: "key",
-	approle: "box", kubernetes: "cluster", jwt: "shield", oidc: "shield",
+	kv: "key",
+	generic: "key",
+	cubbyhole: "box",
+	database: "database",
+	pki: "certificate",
+	cert: "certificate",
+	aws: "cloud",
+	ssh: "terminal",
+	totp: "clock",
+	transit: "swap",
+	rabbitmq: "swap",
+	identity: "user",
+	token: "key",
+	approle: "box",
+	kubernetes: "cluster",
+	jwt: "shield",
+	oidc: "shield",
 };
 const documents = new Map();
 
 /** `mounts` have a full `path`, such as `auth/ldap/`. `endpoints` are the OpenAPI paths of `sys/`. */
-export const catalog = { namespaces: [], mounts: [], searchablePKI: [], endpoints: {}, can: (..._pathAndCapabilities) => false };
+export const catalog = {
+	namespaces: [],
+	mounts: [],
+	searchablePKI: [],
+	endpoints: {},
+	can: (..._pathAndCapabilities) => false,
+};
 
 export const findIcon = (type, isAuth) => ICONS[type] ?? (isAuth ? "user" : "box");
 
@@ -27,8 +47,9 @@ export function loadDocument(mountPath) {
 
 export async function refreshMounts() {
 	const { secret, auth } = await read("sys/internal/ui/mounts");
-	const describe = (isAuth) => ([path, mount]) =>
-		({ ...mount, isAuth, path: isAuth ? `auth/${path}` : path, icon: findIcon(mount.type, isAuth) });
+	const describe =
+		(isAuth) =>
+		([path, mount]) => ({ ...mount, isAuth, path: isAuth ? `auth/${path}` : path, icon: findIcon(mount.type, isAuth) });
 	catalog.mounts = [...Object.entries(secret).map(describe(false)), ...Object.entries(auth).map(describe(true))];
 	const pki = Object.keys(secret).filter((path) => secret[path].type === "pki");
 	const can = await loadCapabilities(pki.map((path) => `${path}inventory`));

@@ -10,28 +10,33 @@ export const VERBS = { GET: "read", LIST: "list", POST: "write", DELETE: "delete
 export const OPERATIONS = { ...VERBS, POST: "update" };
 
 // Quote a word for a POSIX shell. A terminal acts on pasted control characters even within quotes.
-const quote = (word) => /^[\w@%+=:,./-]+$/.test(word) ? word
-	: `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
+const quote = (word) =>
+	/^[\w@%+=:,./-]+$/.test(word)
+		? word
+		: `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
 
 const isFilled = ([, value]) => value != null && value !== "";
 const formatDocument = (value) => `<<'EOF'\n${JSON.stringify(value, null, 2)}\nEOF`;
 
 function mask(fields, secrets = []) {
 	return Object.fromEntries(
-		Object.entries(fields).map(([name, value]) => [name, secrets.includes(name) ? `<${name}>` : value]));
+		Object.entries(fields).map(([name, value]) => [name, secrets.includes(name) ? `<${name}>` : value]),
+	);
 }
 
 // Return null if `name=value` cannot express the field. The CLI reads `@file` and `-` instead of passing them on.
 function formatArgument(name, value) {
 	const isWordList = Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
 	const text = isWordList ? value.join(",") : String(value);
-	const isPlain = (isWordList || typeof value !== "object") && !/^(@|-$|\\)|[\0-\x1f]/.test(text) && /^[^-@=][^=]*$/.test(name);
+	const isPlain =
+		(isWordList || typeof value !== "object") && !/^(@|-$|\\)|[\0-\x1f]/.test(text) && /^[^-@=][^=]*$/.test(name);
 	return isPlain ? quote(`${name}=${text}`) : null;
 }
 
 export function formatCLI(request, namespace) {
 	const { method, path, query = {}, secrets = [] } = request;
-	const fields = request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
+	const fields =
+		request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
 	const entries = Object.entries((request.cli && !request.data ? null : fields) ?? {});
 	const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
 	// The last word can come from a link. As a flag, such as -address, it would send the token to another server.
@@ -39,7 +44,8 @@ export function formatCLI(request, namespace) {
 	const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...safe.map(quote)];
 	const hidden = entries.filter(([name]) => secrets.includes(name));
 	const rest = entries.map(([name, value]) =>
-		secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value));
+		secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value),
+	);
 	// Standard input can supply only one value.
 	if (hidden.length > 1 || rest.includes(null)) return `${start.join(" ")} - ${formatDocument(mask(fields, secrets))}`;
 	return [start.join(" "), ...rest].join(rest.length > 3 ? " \\\n  " : " ");
@@ -53,7 +59,9 @@ export function formatCurl(request, origin, namespace) {
 	lines.push(quote(origin + formatURL(request)));
 	if (body && Object.keys(body).length) {
 		const isNested = request.data && request.data === body.data;
-		lines.push(`--data-binary @- ${formatDocument(isNested ? { ...body, data: mask(body.data, secrets) } : mask(body, secrets))}`);
+		lines.push(
+			`--data-binary @- ${formatDocument(isNested ? { ...body, data: mask(body.data, secrets) } : mask(body, secrets))}`,
+		);
 	}
 	return lines.join(" \\\n  ");
 }

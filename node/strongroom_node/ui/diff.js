@@ -2,7 +2,8 @@
 
 const TABLE_CELLS_MAX = 4_000_000; // 16 MB; beyond that, the changed part is shown as removed and added whole
 
-export const isObject = (value) => value !== null && typeof value === "object" && !Array.isArray(value) && !JSON.isRawJSON?.(value);
+export const isObject = (value) =>
+	value !== null && typeof value === "object" && !Array.isArray(value) && !JSON.isRawJSON?.(value);
 
 const sortKeys = (_, value) =>
 	isObject(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value;
@@ -46,7 +47,8 @@ function alignLines(a, b) {
 		if (a[i] === b[j]) {
 			lines.push({ sign: " ", text: b[j++] });
 			i++;
-		} else if (j === b.length || (i < a.length && common[i + 1][j] >= common[i][j + 1])) lines.push({ sign: "-", text: a[i++] });
+		} else if (j === b.length || (i < a.length && common[i + 1][j] >= common[i][j + 1]))
+			lines.push({ sign: "-", text: a[i++] });
 		else lines.push({ sign: "+", text: b[j++] });
 	}
 	return lines;

@@ -37,7 +37,10 @@ export function parseObject(text) {
 }
 
 function parsePairs(text) {
-	const pairs = text.split("\n").filter((line) => line.trim()).map((line) => line.match(/^\s*([^=]+?)\s*=(.*)$/)?.slice(1));
+	const pairs = text
+		.split("\n")
+		.filter((line) => line.trim())
+		.map((line) => line.match(/^\s*([^=]+?)\s*=(.*)$/)?.slice(1));
 	if (pairs.includes(undefined)) throw new Error("Write one key=value on each line, or a JSON object.");
 	return Object.fromEntries(pairs);
 }
@@ -63,7 +66,9 @@ export const encodeBase64 = (text) =>
 /** Decode base64 to text, or return null if it is not printable UTF-8. */
 export function decodeBase64(encoded) {
 	try {
-		const text = new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0)));
+		const text = new TextDecoder("utf-8", { fatal: true }).decode(
+			Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0)),
+		);
 		return /[\0-\x08\x0e-\x1f]/.test(text) ? null : text;
 	} catch {
 		return null;

@@ -1,10 +1,20 @@
 // Format values for people.
 
 /** @type {[string, number][]} */
-const UNITS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]];
+const UNITS = [
+	["d", 86400],
+	["h", 3600],
+	["m", 60],
+	["s", 1],
+];
 const WORDS = Object.fromEntries(
-	("ACL ACME API ARN AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
-		"OCSP OIDC Okta OTP OU PEM PingID PKI SANs SSH STS TLS TOTP TTL URI URL URLs").split(" ").map((word) => [word.toLowerCase(), word]));
+	(
+		"ACL ACME API ARN AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
+		"OCSP OIDC Okta OTP OU PEM PingID PKI SANs SSH STS TLS TOTP TTL URI URL URLs"
+	)
+		.split(" ")
+		.map((word) => [word.toLowerCase(), word]),
+);
 
 /** Format seconds exactly, in a form that the server accepts: `1h30m`. */
 export function formatDuration(seconds) {
@@ -21,7 +31,13 @@ export function formatDuration(seconds) {
 /** Format seconds in their largest unit: `3 hours`. */
 export function formatSpan(seconds) {
 	/** @type {[string, number][]} */
-	const units = [["year", 31_536_000], ["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
+	const units = [
+		["year", 31_536_000],
+		["day", 86400],
+		["hour", 3600],
+		["minute", 60],
+		["second", 1],
+	];
 	const [unit, size] = units.find(([, each]) => seconds >= each * (each > 60 ? 2 : 1)) ?? units.at(-1);
 	return pluralize(Math.round(seconds / size), unit);
 }
@@ -33,7 +49,8 @@ export function formatRelative(time, now = Date.now()) {
 	return seconds < 0 ? `${formatSpan(-seconds)} ago` : `in ${formatSpan(seconds)}`;
 }
 
-export const formatTime = (time) => new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
+export const formatTime = (time) =>
+	new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
 
 export const pluralize = (count, noun, plural = `${noun}s`) =>
 	`${count.toLocaleString("en")} ${count === 1 ? noun : plural}`;

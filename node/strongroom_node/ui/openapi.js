@@ -11,7 +11,9 @@ const parentOf = (template) => template.slice(0, template.lastIndexOf("/"));
 export function describeField(name, schema, required, mountPath = "") {
 	const of = schema["x-strongroom-of"];
 	return {
-		...schema, name, required,
+		...schema,
+		name,
+		required,
 		description: schema.description?.replaceAll("`", ""),
 		isSecret: schema.format === "password" || Boolean(schema["x-strongroom-secret"]),
 		isCommon: Boolean(schema["x-strongroom-common"]),
@@ -22,17 +24,24 @@ export function describeField(name, schema, required, mountPath = "") {
 }
 
 function describeEndpoint(document, mountPath, url, item) {
-	const describeParameters = (parameters = []) => parameters.map((each) =>
-		describeField(each.name, { ...each.schema, description: each.description }, each.required, mountPath));
+	const describeParameters = (parameters = []) =>
+		parameters.map((each) =>
+			describeField(each.name, { ...each.schema, description: each.description }, each.required, mountPath),
+		);
 	const describeBody = (body) => {
 		const schema = document.components.schemas[body?.content?.["application/json"]?.schema.$ref.split("/").at(-1)];
 		return Object.entries(schema?.properties ?? {}).map(([name, each]) =>
-			describeField(name, each, schema.required?.includes(name), mountPath));
+			describeField(name, each, schema.required?.includes(name), mountPath),
+		);
 	};
 	const isUsable = (field) => !field.deprecated && !field["x-strongroom-support"];
 	const list = item.get?.parameters.find(({ name }) => name === "list");
 	const inputs = describeBody(item.post?.requestBody);
-	const parameters = describeParameters(item.parameters).map((field) => ({ ...field, isParameter: true, default: undefined }));
+	const parameters = describeParameters(item.parameters).map((field) => ({
+		...field,
+		isParameter: true,
+		default: undefined,
+	}));
 	return {
 		template: url.slice(1),
 		description: item.description.replaceAll("`", ""),
@@ -40,7 +49,12 @@ function describeEndpoint(document, mountPath, url, item) {
 		fields: inputs.filter(isUsable),
 		queryFields: describeParameters(item.get?.parameters).filter((field) => field.name !== "list" && isUsable(field)),
 		// A response field that has the name of an input is that input's value.
-		responseFields: [...describeBody(item.get?.responses[200]), ...describeBody(item.post?.responses[200]), ...parameters, ...inputs],
+		responseFields: [
+			...describeBody(item.get?.responses[200]),
+			...describeBody(item.post?.responses[200]),
+			...parameters,
+			...inputs,
+		],
 		canList: Boolean(list),
 		canRead: Boolean(item.get) && !list?.required,
 		canWrite: Boolean(item.post),
@@ -57,7 +71,9 @@ function describeEndpoint(document, mountPath, url, item) {
 function findList(endpoint, endpoints) {
 	if (!isParameter(endpoint.template.split("/").at(-1))) return undefined;
 	const parent = parentOf(endpoint.template);
-	return [parent, `${parent}s`].map((template) => endpoints.find((each) => each.canList && each.template === template)).find(Boolean);
+	return [parent, `${parent}s`]
+		.map((template) => endpoints.find((each) => each.canList && each.template === template))
+		.find(Boolean);
 }
 
 function classify(endpoint) {
@@ -73,7 +89,8 @@ function classify(endpoint) {
 
 /** Return the endpoints of the mount at `mountPath`. An item has its `list`, and a list its `item`. */
 export function describeMount(document, mountPath) {
-	const endpoints = Object.entries(document.paths).filter(([url]) => url.startsWith(`/${mountPath}`))
+	const endpoints = Object.entries(document.paths)
+		.filter(([url]) => url.startsWith(`/${mountPath}`))
 		.map(([url, item]) => describeEndpoint(document, mountPath, url, item));
 	for (const endpoint of endpoints) {
 		endpoint.list = findList(endpoint, endpoints);
@@ -89,10 +106,15 @@ export function matchEndpoint(endpoints, path) {
 	const matches = endpoints.flatMap((endpoint) => {
 		const parts = endpoint.template.split("/");
 		// The name of an item may contain slashes.
-		const given = endpoint.type === "item" && segments.length > parts.length
-			? [...segments.slice(0, parts.length - 1), segments.slice(parts.length - 1).join("/")] : segments;
-		if (parts.length !== given.length || parts.some((part, index) => !isParameter(part) && part !== given[index])) return [];
-		const values = parts.flatMap((part, index) => (isParameter(part) && !isParameter(given[index]) ? [[part.slice(1, -1), given[index]]] : []));
+		const given =
+			endpoint.type === "item" && segments.length > parts.length
+				? [...segments.slice(0, parts.length - 1), segments.slice(parts.length - 1).join("/")]
+				: segments;
+		if (parts.length !== given.length || parts.some((part, index) => !isParameter(part) && part !== given[index]))
+			return [];
+		const values = parts.flatMap((part, index) =>
+			isParameter(part) && !isParameter(given[index]) ? [[part.slice(1, -1), given[index]]] : [],
+		);
 		const rank = Number(given !== segments) + parts.map((part) => Number(isParameter(part))).join("");
 		return { endpoint, values: Object.fromEntries(values), rank };
 	});
@@ -103,7 +125,8 @@ export function matchEndpoint(endpoints, path) {
 export const fillTemplate = (template, values) => template.replace(/\{(\w+)\}/g, (open, name) => values[name] || open);
 
 // AppRole repeats each field of a role as a path of its own.
-const repeatsField = ({ type, canDelete, template }, item) => (type === "view" || (type === "settings" && canDelete)) &&
+const repeatsField = ({ type, canDelete, template }, item) =>
+	(type === "view" || (type === "settings" && canDelete)) &&
 	item.responseFields.some(({ name }) => template.endsWith(`}/${name.replaceAll("_", "-")}`));
 
 // Unauthenticated paths are those of protocols: logins, ACME, OCSP. Programs call them, not people.
@@ -112,8 +135,15 @@ const isForPeople = (endpoint) => !endpoint.isPublic || endpoint.canList;
 // `sign/{name}/{algorithm}` only moves a field of `sign/{name}` into the URL.
 function isVariant(endpoint, endpoints) {
 	const base = endpoint.template.replace(/(\/\{\w+\})+$/, "");
-	return endpoint.type !== "item" && endpoints.some((other) => other.type === endpoint.type &&
-		other.template.startsWith(base) && endpoint.template.startsWith(`${other.template}/{`));
+	return (
+		endpoint.type !== "item" &&
+		endpoints.some(
+			(other) =>
+				other.type === endpoint.type &&
+				other.template.startsWith(base) &&
+				endpoint.template.startsWith(`${other.template}/{`),
+		)
+	);
 }
 
 /** Return `{endpoint, parameter}` for each endpoint that acts on an item: those below it, and those that refer to its list. */
@@ -132,8 +162,14 @@ export function listRelated(item, endpoints) {
 export function listTopLevel(endpoints) {
 	const normalize = (template) => template.replace(/\{\w+\}/g, "{}");
 	const items = endpoints.filter(({ type }) => type === "item");
-	const isAlias = (list) => !list.item && endpoints.some((other) => other.item && `${other.template}s` === list.template);
-	return endpoints.filter((endpoint) => !endpoint.list && isForPeople(endpoint) && !isVariant(endpoint, endpoints) &&
-		!(endpoint.canList && isAlias(endpoint)) &&
-		!items.some((item) => normalize(endpoint.template).startsWith(`${normalize(item.template)}/`)));
+	const isAlias = (list) =>
+		!list.item && endpoints.some((other) => other.item && `${other.template}s` === list.template);
+	return endpoints.filter(
+		(endpoint) =>
+			!endpoint.list &&
+			isForPeople(endpoint) &&
+			!isVariant(endpoint, endpoints) &&
+			!(endpoint.canList && isAlias(endpoint)) &&
+			!items.some((item) => normalize(endpoint.template).startsWith(`${normalize(item.template)}/`)),
+	);
 }

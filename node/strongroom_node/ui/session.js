@@ -41,7 +41,9 @@ async function resumeLogin() {
 	if (!login) return;
 	if (login.logoutCount !== preferences.load("logoutCount")) return clear("");
 	// After any other error, such as during a failover, the next reload tries again.
-	await adopt(login.token, login.isOwned).catch(({ status }) => status === 403 && clear("Your token has expired or was revoked."));
+	await adopt(login.token, login.isOwned).catch(
+		({ status }) => status === 403 && clear("Your token has expired or was revoked."),
+	);
 }
 
 function clear(notice) {

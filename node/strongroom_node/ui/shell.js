@@ -52,23 +52,58 @@ export async function openShell(signal) {
 		maskAll();
 	});
 	if (isSealed()) return openSealed(signal);
-	const state = { signal, view: Placeholder, page: null, controller: null, namespace: null, widgets: [], isLoading: true, isMenuOpen: false };
+	const state = {
+		signal,
+		view: Placeholder,
+		page: null,
+		controller: null,
+		namespace: null,
+		widgets: [],
+		isLoading: true,
+		isMenuOpen: false,
+	};
 	addEventListener("hashchange", (event) => leavePage(state, event), { signal });
 	addEventListener("beforeunload", (event) => state.page?.isDirty() && event.preventDefault(), { signal });
 	addEventListener("keydown", (event) => handleShortcut(state, event), { signal });
 	openPage(state);
-	return () => h("div", { class: state.isMenuOpen ? "shell menu-open" : "shell" },
-		TopBar({ isMenuOpen: state.isMenuOpen, toggleMenu: () => (state.isMenuOpen = !state.isMenuOpen), widgets: state.widgets }),
-		Sidebar({ path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"), pageID: state.id,
-			onclick: () => (state.isMenuOpen = false) }),
-		h("main", { key: state.view, "aria-busy": state.isLoading, "data-page": state.id,
-			oninput: () => state.page && (state.page.hasInput = true) }, HoldNotice(), state.view()),
-		StatusRegion({ hasShortcut: hasUndoShortcut(state) }), DialogLayer());
+	return () =>
+		h(
+			"div",
+			{ class: state.isMenuOpen ? "shell menu-open" : "shell" },
+			TopBar({
+				isMenuOpen: state.isMenuOpen,
+				toggleMenu: () => (state.isMenuOpen = !state.isMenuOpen),
+				widgets: state.widgets,
+			}),
+			Sidebar({
+				path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"),
+				pageID: state.id,
+				onclick: () => (state.isMenuOpen = false),
+			}),
+			h(
+				"main",
+				{
+					key: state.view,
+					"aria-busy": state.isLoading,
+					"data-page": state.id,
+					oninput: () => state.page && (state.page.hasInput = true),
+				},
+				HoldNotice(),
+				state.view(),
+			),
+			StatusRegion({ hasShortcut: hasUndoShortcut(state) }),
+			DialogLayer(),
+		);
 }
 
-const HoldNotice = () => Boolean(session.seal?.on_hold) && Notice("warning",
-	"This cluster is on hold after a takeover. It creates, revokes and rotates no credentials in external systems until an operator writes to ",
-	h("code", null, "sys/takeover/activate"), ".");
+const HoldNotice = () =>
+	Boolean(session.seal?.on_hold) &&
+	Notice(
+		"warning",
+		"This cluster is on hold after a takeover. It creates, revokes and rotates no credentials in external systems until an operator writes to ",
+		h("code", null, "sys/takeover/activate"),
+		".",
+	);
 
 async function openSealed(signal) {
 	const view = (await import("./pages/unseal.js")).default(createContext(signal));
@@ -97,8 +132,9 @@ async function openPage(state) {
 	closeDialog();
 	maskAll();
 	const timer = setTimeout(show, PLACEHOLDER_DELAY_MS, Placeholder);
-	const view = await loadPage(state, signal).catch((error) =>
-		() => Page({ title: currentRoute().path || "Home" }, Failure(error)));
+	const view = await loadPage(state, signal).catch(
+		(error) => () => Page({ title: currentRoute().path || "Home" }, Failure(error)),
+	);
 	clearTimeout(timer);
 	if (signal.aborted) return;
 	state.isLoading = false;

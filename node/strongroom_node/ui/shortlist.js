@@ -20,7 +20,8 @@ export function togglePin(path) {
 }
 
 /** Return the paths within mounts that were opened, the latest first. */
-export const listRecentPaths = () => recent.filter((item) => item.namespace === currentNamespace()).map((item) => item.path);
+export const listRecentPaths = () =>
+	recent.filter((item) => item.namespace === currentNamespace()).map((item) => item.path);
 
 export function recordVisit(path) {
 	const namespace = currentNamespace();

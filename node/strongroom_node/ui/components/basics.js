@@ -80,11 +80,14 @@ export const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck
 export function Field({ id, label, help, error, tag = "input", ...props }, ...children) {
 	const described = [error && `${id}-error`, help && `${id}-help`].filter(Boolean).join(" ");
 	const aria = { "aria-invalid": error ? true : null, "aria-describedby": described || null };
-	return h("div", { class: props.type === "checkbox" ? "field checkbox" : "field", key: id },
+	return h(
+		"div",
+		{ class: props.type === "checkbox" ? "field checkbox" : "field", key: id },
 		h("label", { for: id }, label),
 		h(tag, { id, ...VERBATIM, ...aria, ...props }, children),
 		error && h("p", { class: "error", id: `${id}-error`, role: "alert" }, error),
-		help && h("p", { class: "help", id: `${id}-help` }, help));
+		help && h("p", { class: "help", id: `${id}-help` }, help),
+	);
 }
 
 /** Draw the options of a `select` from values or `[value, text]` pairs. */

@@ -27,10 +27,13 @@ export function DialogLayer() {
 	if (!dialog) return null;
 	const oncreate = (element) => (dialog.element = element).showModal();
 	const close = (result) => current === dialog && closeDialog(result);
-	return h("dialog", { key: dialog, "aria-labelledby": "dialog-title", oncreate, onclose: () => close() },
+	return h(
+		"dialog",
+		{ key: dialog, "aria-labelledby": "dialog-title", oncreate, onclose: () => close() },
 		h("h2", { id: "dialog-title" }, dialog.title),
 		dialog.view(close),
-		Button({ kind: "quiet", icon: "close", label: "Close", onclick: () => close() }));
+		Button({ kind: "quiet", icon: "close", label: "Close", onclick: () => close() }),
+	);
 }
 
 /**
@@ -51,12 +54,31 @@ export async function confirmAction({ title, text, action, name, run, kind = "da
 			Object.assign(state, { error: error.message, isBusy: false });
 		}
 	}
-	return Boolean(await openDialog(title, (close) => h("form", { onsubmit: () => submit(close) },
-		name ? Notice("warning", text, " This cannot be undone.") : h("div", { class: "stack tight" }, text instanceof Function ? text() : text),
-		name && Field({ id: "confirm-name", label: ["Type ", h("code", null, name), " to confirm"], oncreate: focus,
-			value: state.typed, error: state.mismatch, oninput: (event) => (state.typed = event.target.value) }),
-		state.error && Notice("danger", state.error),
-		h("div", { class: "actions" },
-			Button({ kind, type: "submit", busy: state.isBusy }, action),
-			Button({ onclick: () => close() }, "Cancel")))));
+	return Boolean(
+		await openDialog(title, (close) =>
+			h(
+				"form",
+				{ onsubmit: () => submit(close) },
+				name
+					? Notice("warning", text, " This cannot be undone.")
+					: h("div", { class: "stack tight" }, text instanceof Function ? text() : text),
+				name &&
+					Field({
+						id: "confirm-name",
+						label: ["Type ", h("code", null, name), " to confirm"],
+						oncreate: focus,
+						value: state.typed,
+						error: state.mismatch,
+						oninput: (event) => (state.typed = event.target.value),
+					}),
+				state.error && Notice("danger", state.error),
+				h(
+					"div",
+					{ class: "actions" },
+					Button({ kind, type: "submit", busy: state.isBusy }, action),
+					Button({ onclick: () => close() }, "Cancel"),
+				),
+			),
+		),
+	);
 }

@@ -21,22 +21,34 @@ export function createForm({ fields, values = {}, submit, id = "field" }) {
 	state.isEditing = !isEmpty(values);
 	const hasCommon = fields.some((field) => field.isCommon);
 	const leading = fields.filter((field) => !field.isParameter).slice(0, hasCommon ? 0 : LEADING_FIELDS);
-	const isSet = (field) => initial[field.name] !== "0" && ![undefined, field.default].some(
-		(value) => formatField(field, value) === initial[field.name]);
-	const main = fields.filter((field) =>
-		fields.length <= LEADING_FIELDS + 2 || field.required || field.isCommon || field.of || leading.includes(field) || isSet(field));
+	const isSet = (field) =>
+		initial[field.name] !== "0" &&
+		![undefined, field.default].some((value) => formatField(field, value) === initial[field.name]);
+	const main = fields.filter(
+		(field) =>
+			fields.length <= LEADING_FIELDS + 2 ||
+			field.required ||
+			field.isCommon ||
+			field.of ||
+			leading.includes(field) ||
+			isSet(field),
+	);
 	const listChanged = () => fields.filter(({ name }) => state.texts[name] !== initial[name]);
 
 	function readChanges(errors = {}) {
-		return Object.fromEntries(listChanged().flatMap((field) => {
-			const text = state.texts[field.name];
-			try {
-				return [[field.name, field.isBase64 && !state.raw[field.name] ? encodeBase64(text) : parseField(field, text)]];
-			} catch (error) {
-				errors[field.name] = error.message;
-				return [];
-			}
-		}));
+		return Object.fromEntries(
+			listChanged().flatMap((field) => {
+				const text = state.texts[field.name];
+				try {
+					return [
+						[field.name, field.isBase64 && !state.raw[field.name] ? encodeBase64(text) : parseField(field, text)],
+					];
+				} catch (error) {
+					errors[field.name] = error.message;
+					return [];
+				}
+			}),
+		);
 	}
 
 	async function onsubmit() {
@@ -57,11 +69,23 @@ export function createForm({ fields, values = {}, submit, id = "field" }) {
 	}
 
 	loadSuggestions(state);
-	const view = (button, ...others) => h("form", { onsubmit },
-		main.map((field) => Control(state, field)),
-		MoreFields(state, fields.filter((field) => !main.includes(field))),
-		state.error && Notice("danger", state.error.message, " ", WhyDenied(state.error)),
-		h("div", { class: "actions" }, Button({ kind: button.kind ?? "primary", type: "submit", busy: state.isBusy }, button.text), others));
+	const view = (button, ...others) =>
+		h(
+			"form",
+			{ onsubmit },
+			main.map((field) => Control(state, field)),
+			MoreFields(
+				state,
+				fields.filter((field) => !main.includes(field)),
+			),
+			state.error && Notice("danger", state.error.message, " ", WhyDenied(state.error)),
+			h(
+				"div",
+				{ class: "actions" },
+				Button({ kind: button.kind ?? "primary", type: "submit", busy: state.isBusy }, button.text),
+				others,
+			),
+		);
 	return { view, readChanges, isDirty: () => !state.isSaved && listChanged().length > 0 };
 }
 
@@ -89,14 +113,31 @@ async function loadSuggestions(state) {
 
 function MoreFields(state, fields) {
 	const filter = state.filter.toLowerCase().replaceAll("_", " ");
-	const matches = ({ name, description }) => `${name} ${description}`.replaceAll("_", " ").toLowerCase().includes(filter);
-	return fields.length > 0 && h("details", { open: Boolean(state.isOpen), ontoggle: (event) => (state.isOpen = event.target.open) },
-		h("summary", null, `${fields.length} more options`),
-		state.isOpen && h("div", { class: "fields" },
-			fields.length > FILTER_FROM && h("input", { type: "search", "aria-label": "Find an option", placeholder: "Find an option",
-				value: state.filter, oninput: (event) => (state.filter = event.target.value),
-				onkeydown: (event) => event.key === "Enter" && event.preventDefault() }),
-			fields.filter(matches).map((field) => Control(state, field))));
+	const matches = ({ name, description }) =>
+		`${name} ${description}`.replaceAll("_", " ").toLowerCase().includes(filter);
+	return (
+		fields.length > 0 &&
+		h(
+			"details",
+			{ open: Boolean(state.isOpen), ontoggle: (event) => (state.isOpen = event.target.open) },
+			h("summary", null, `${fields.length} more options`),
+			state.isOpen &&
+				h(
+					"div",
+					{ class: "fields" },
+					fields.length > FILTER_FROM &&
+						h("input", {
+							type: "search",
+							"aria-label": "Find an option",
+							placeholder: "Find an option",
+							value: state.filter,
+							oninput: (event) => (state.filter = event.target.value),
+							onkeydown: (event) => event.key === "Enter" && event.preventDefault(),
+						}),
+					fields.filter(matches).map((field) => Control(state, field)),
+				),
+		)
+	);
 }
 
 function describeFormat(field) {
@@ -117,17 +158,26 @@ function Control(state, field) {
 	const id = `${state.id}-${name}`;
 	const text = state.texts[name];
 	const update = (value) => Object.assign(state, { isSaved: false }) && (state.texts[name] = value);
-	const label = [field.label ?? formatLabel(name), field.required && h("span", { class: "help", "aria-hidden": true }, "required")];
+	const label = [
+		field.label ?? formatLabel(name),
+		field.required && h("span", { class: "help", "aria-hidden": true }, "required"),
+	];
 	const common = { id, label, help: field.description, error: state.errors[name] };
-	if (type === "boolean") return Field({ ...common, type: "checkbox", checked: text, onchange: (event) => update(event.target.checked) });
+	if (type === "boolean")
+		return Field({ ...common, type: "checkbox", checked: text, onchange: (event) => update(event.target.checked) });
 	const fallback = field.default ? formatField(field, field.default) : "";
 	Object.assign(common, { required: field.required, value: text, oninput: (event) => update(event.target.value) });
 	if (field.enum) {
 		const choices = [...new Set([...field.enum.map(String), text])].filter(Boolean);
-		return Field({ ...common, tag: "select" }, Options([["", fallback ? `Default (${fallback})` : "Not set"], ...choices]));
+		return Field(
+			{ ...common, tag: "select" },
+			Options([["", fallback ? `Default (${fallback})` : "Not set"], ...choices]),
+		);
 	}
-	common.placeholder = field.isSecret && state.isEditing ? "The current value is never shown" : fallback || describeFormat(field);
-	if (field.isSecret && name.includes("password")) return Field({ ...common, type: "password", autocomplete: "new-password" });
+	common.placeholder =
+		field.isSecret && state.isEditing ? "The current value is never shown" : fallback || describeFormat(field);
+	if (field.isSecret && name.includes("password"))
+		return Field({ ...common, type: "password", autocomplete: "new-password" });
 	if (field.of) {
 		// Each suggestion for a list completes its last item.
 		const start = type === "array" ? text.replace(/[^, ]*$/, "") : "";
@@ -137,9 +187,20 @@ function Control(state, field) {
 	if (field.isParameter || type === "integer" || type === "number") return Field(common);
 	const isMultiline = type === "object" || (type === "array" && !field.isCommaSeparated);
 	return [
-		Field({ ...common, tag: "textarea", rows: 1, class: field.isSecret && !field.isBase64 ? "masked" : text.includes("\n") && "mono",
-			onkeydown: isMultiline ? null : submitOnEnter }),
-		field.isBase64 && Field({ id: `${id}-encode`, type: "checkbox", label: "Encode this text as base64",
-			checked: !state.raw[name], onchange: (event) => (state.raw[name] = !event.target.checked) }),
+		Field({
+			...common,
+			tag: "textarea",
+			rows: 1,
+			class: field.isSecret && !field.isBase64 ? "masked" : text.includes("\n") && "mono",
+			onkeydown: isMultiline ? null : submitOnEnter,
+		}),
+		field.isBase64 &&
+			Field({
+				id: `${id}-encode`,
+				type: "checkbox",
+				label: "Encode this text as base64",
+				checked: !state.raw[name],
+				onchange: (event) => (state.raw[name] = !event.target.checked),
+			}),
 	];
 }

@@ -42,9 +42,15 @@ export async function openNameList({ path, signal, target, icon, empty, columns 
 	}
 	const update = (changes) => Object.assign(state, changes) && loadMissing();
 	await loadPage(PAGE_NAMES);
-	const NameCell = (name) => h(target(name) ? "a" : "span", { class: "entry mono", href: target(name) && link(target(name)) },
-		Icon(name.endsWith("/") ? "folder" : icon), name);
-	return () => (state.names.size ? NameList(state, update, [{ title: "Name", cell: NameCell }, ...columns(state.info)]) : empty());
+	const NameCell = (name) =>
+		h(
+			target(name) ? "a" : "span",
+			{ class: "entry mono", href: target(name) && link(target(name)) },
+			Icon(name.endsWith("/") ? "folder" : icon),
+			name,
+		);
+	return () =>
+		state.names.size ? NameList(state, update, [{ title: "Name", cell: NameCell }, ...columns(state.info)]) : empty();
 }
 
 function NameList(state, update, columns) {
@@ -53,16 +59,34 @@ function NameList(state, update, columns) {
 	const rows = matches.slice(0, state.shown);
 	const hasMore = matches.length > rows.length || (!state.isComplete && !filter);
 	const count = filter ? pluralize(matches.length, "match", "matches") : pluralize(matches.length, "name");
-	return h("div", { class: "stack tight" },
-		h("div", { class: "title" },
-			h("input", { class: "filter", type: "search", "aria-label": "Filter", placeholder: "Filter", value: state.filter,
-				oninput: (event) => update({ filter: event.target.value, shown: PAGE_NAMES }) }),
-			h("p", { class: "muted" }, state.isComplete ? count : `${count} so far`)),
+	return h(
+		"div",
+		{ class: "stack tight" },
+		h(
+			"div",
+			{ class: "title" },
+			h("input", {
+				class: "filter",
+				type: "search",
+				"aria-label": "Filter",
+				placeholder: "Filter",
+				value: state.filter,
+				oninput: (event) => update({ filter: event.target.value, shown: PAGE_NAMES }),
+			}),
+			h("p", { class: "muted" }, state.isComplete ? count : `${count} so far`),
+		),
 		state.error && Notice("danger", state.error),
 		rows.length > 0 && Table({ label: "Names", columns, rows, key: (name) => name }),
-		!rows.length && state.isComplete && Empty({ icon: "search", title: "No matches", text: "No name in this list contains the filter." }),
-		hasMore && h("div", null,
-			Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + PAGE_NAMES }) }, "Show more")));
+		!rows.length &&
+			state.isComplete &&
+			Empty({ icon: "search", title: "No matches", text: "No name in this list contains the filter." }),
+		hasMore &&
+			h(
+				"div",
+				null,
+				Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + PAGE_NAMES }) }, "Show more"),
+			),
+	);
 }
 
 const hasWildcard = (path) => path.split("/").includes("+");
@@ -70,28 +94,48 @@ const hasWildcard = (path) => path.split("/").includes("+");
 // Return a rule's path with each `+` replaced by the segment that `folder` has there.
 function fillWildcards(path, folder) {
 	const known = folder.split("/").slice(0, -1);
-	return path.split("/").map((segment, index) => (segment === "+" ? known[index] ?? segment : segment)).join("/");
+	return path
+		.split("/")
+		.map((segment, index) => (segment === "+" ? (known[index] ?? segment) : segment))
+		.join("/");
 }
 
 /** Return the paths below `folders` that the token's policies name, as `{path, isPrefix}`. A deeper `+` stays in the path. */
 export async function loadGrantedPaths(...folders) {
 	const acl = await read("sys/internal/ui/resultant-acl").catch(() => null); // the links are only a convenience
 	const base = currentNamespace() && `${currentNamespace()}/`; // the paths start at the root namespace
-	const rules = ["exact_paths", "glob_paths"].flatMap((kind) => Object.entries(acl?.[kind] ?? {})
-		.filter(([, rule]) => !rule.capabilities.includes("deny"))
-		// Only a rule with a `+` keeps its final `*`, and is a glob without one too.
-		.map(([path]) => hasWildcard(path) ? [path.replace(/\*$/, ""), path.endsWith("*")] : [path, kind === "glob_paths"]));
-	return folders.flatMap((folder) => rules.flatMap(([pattern, isPrefix]) => {
-		const path = fillWildcards(pattern, base + folder);
-		return path.startsWith(base + folder) ? { path: path.slice(base.length), isPrefix } : [];
-	}));
+	const rules = ["exact_paths", "glob_paths"].flatMap((kind) =>
+		Object.entries(acl?.[kind] ?? {})
+			.filter(([, rule]) => !rule.capabilities.includes("deny"))
+			// Only a rule with a `+` keeps its final `*`, and is a glob without one too.
+			.map(([path]) =>
+				hasWildcard(path) ? [path.replace(/\*$/, ""), path.endsWith("*")] : [path, kind === "glob_paths"],
+			),
+	);
+	return folders.flatMap((folder) =>
+		rules.flatMap(([pattern, isPrefix]) => {
+			const path = fillWildcards(pattern, base + folder);
+			return path.startsWith(base + folder) ? { path: path.slice(base.length), isPrefix } : [];
+		}),
+	);
 }
 
 /** Draw the paths that the token can use although it may not list their parents. One with a `+` cannot be a link. */
-export const GrantedPaths = (paths) => paths.length > 0 && Table({
-	label: "Paths in your policies",
-	rows: [...new Set(paths)].sort(),
-	columns: [{ title: "Paths in your policies", cell: (path) =>
-		h(hasWildcard(path) ? "span" : "a", { class: "entry mono", href: !hasWildcard(path) && link(path) },
-			Icon(path.endsWith("/") ? "folder" : "file"), path) }],
-});
+export const GrantedPaths = (paths) =>
+	paths.length > 0 &&
+	Table({
+		label: "Paths in your policies",
+		rows: [...new Set(paths)].sort(),
+		columns: [
+			{
+				title: "Paths in your policies",
+				cell: (path) =>
+					h(
+						hasWildcard(path) ? "span" : "a",
+						{ class: "entry mono", href: !hasWildcard(path) && link(path) },
+						Icon(path.endsWith("/") ? "folder" : "file"),
+						path,
+					),
+			},
+		],
+	});

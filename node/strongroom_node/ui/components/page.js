@@ -19,14 +19,24 @@ import { copyText } from "./status.js";
 export function Page({ title, summary, badge, crumbs, actions, requests, tabs }, ...content) {
 	document.title = `${title} · Strongroom`;
 	return [
-		h("div", { class: "page-header" },
+		h(
+			"div",
+			{ class: "page-header" },
 			crumbs && Breadcrumbs(crumbs),
-			h("div", { class: "title" },
+			h(
+				"div",
+				{ class: "title" },
 				h("div", null, h("h1", { tabindex: -1 }, title), badge),
-				h("div", { class: "actions" },
-					requests && Button({ icon: "terminal", onclick: () => openCopyAs(requests()) }, "Copy as"), actions)),
+				h(
+					"div",
+					{ class: "actions" },
+					requests && Button({ icon: "terminal", onclick: () => openCopyAs(requests()) }, "Copy as"),
+					actions,
+				),
+			),
 			summary && h("p", { class: "muted" }, summary),
-			tabs && Tabs(tabs)),
+			tabs && Tabs(tabs),
+		),
 		h("div", { class: "stack" }, content),
 	];
 }
@@ -40,53 +50,104 @@ export function splitCrumbs(base, path) {
 
 function Breadcrumbs(crumbs) {
 	const path = crumbs.map(([text]) => text).join("");
-	return h("nav", { class: "crumbs", "aria-label": "Path" },
-		h("span", null, crumbs.map(([text, target]) => (target ? h("a", { href: link(target) }, text) : h("span", null, text)))),
-		Button({ kind: "quiet", icon: "copy", label: "Copy path", onclick: () => copyText(path, "the path") }));
+	return h(
+		"nav",
+		{ class: "crumbs", "aria-label": "Path" },
+		h(
+			"span",
+			null,
+			crumbs.map(([text, target]) => (target ? h("a", { href: link(target) }, text) : h("span", null, text))),
+		),
+		Button({ kind: "quiet", icon: "copy", label: "Copy path", onclick: () => copyText(path, "the path") }),
+	);
 }
 
 /** Draw links to the views of a page, from `{text, href, isCurrent}`. */
-export const Tabs = (tabs) => h("nav", { class: "tabs", "aria-label": "Views" }, tabs.filter(Boolean).map(
-	({ text, href, isCurrent }) => h("a", { href, "aria-current": isCurrent ? "page" : null }, text)));
+export const Tabs = (tabs) =>
+	h(
+		"nav",
+		{ class: "tabs", "aria-label": "Views" },
+		tabs
+			.filter(Boolean)
+			.map(({ text, href, isCurrent }) => h("a", { href, "aria-current": isCurrent ? "page" : null }, text)),
+	);
 
 /** @param {{title: Content, actions?: Content}} options */
 export const Section = ({ title, actions }, ...content) =>
-	h("section", { class: "stack tight" },
-		h("div", { class: "title" }, h("h2", null, title), h("div", { class: "actions" }, actions)), content);
+	h(
+		"section",
+		{ class: "stack tight" },
+		h("div", { class: "title" }, h("h2", null, title), h("div", { class: "actions" }, actions)),
+		content,
+	);
 
 /** Draw a relative time, with the exact one as its tooltip. */
 export const Time = (time) =>
 	h("time", { datetime: new Date(time).toISOString(), title: formatTime(time) }, formatRelative(time));
 
 /** Draw text that is not secret, such as a command, with a button that copies it. */
-export const CodeBlock = (text, what) => h("div", { class: "code" },
-	h("pre", null, text), Button({ kind: "quiet", icon: "copy", label: `Copy ${what}`, onclick: () => copyText(text, what) }));
+export const CodeBlock = (text, what) =>
+	h(
+		"div",
+		{ class: "code" },
+		h("pre", null, text),
+		Button({ kind: "quiet", icon: "copy", label: `Copy ${what}`, onclick: () => copyText(text, what) }),
+	);
 
-const NoRule = () => Notice("warning", "No rule can match only this path, because a policy would read part of it as a wildcard or a template.");
+const NoRule = () =>
+	Notice(
+		"warning",
+		"No rule can match only this path, because a policy would read part of it as a wildcard or a template.",
+	);
 
 function openCopyAs(candidates) {
 	const requests = candidates.filter(Boolean);
 	const namespace = currentNamespace();
 	let index = 0;
-	const Block = (title, text) => h("div", { class: "field" }, h("h3", null, title), text ? CodeBlock(text, title) : NoRule());
-	openDialog("Copy as", () => h("div", { class: "stack tight" },
-		requests.length > 1 && Field({ id: "copy-request", label: "Operation", tag: "select", value: String(index),
-			onchange: (event) => (index = Number(event.target.value)) },
-		Options(requests.map(({ label }, number) => [String(number), label]))),
-		Block("CLI command", formatCLI(requests[index], namespace)),
-		Block("curl command", formatCurl(requests[index], location.origin, namespace)),
-		Block("Policy rule", formatPolicy(requests[index])),
-		requests[index].secrets?.length > 0 && h("p", { class: "help" },
-			"Secret values are left out. Replace each <placeholder>; the CLI reads a value of “-” from standard input.")));
+	const Block = (title, text) =>
+		h("div", { class: "field" }, h("h3", null, title), text ? CodeBlock(text, title) : NoRule());
+	openDialog("Copy as", () =>
+		h(
+			"div",
+			{ class: "stack tight" },
+			requests.length > 1 &&
+				Field(
+					{
+						id: "copy-request",
+						label: "Operation",
+						tag: "select",
+						value: String(index),
+						onchange: (event) => (index = Number(event.target.value)),
+					},
+					Options(requests.map(({ label }, number) => [String(number), label])),
+				),
+			Block("CLI command", formatCLI(requests[index], namespace)),
+			Block("curl command", formatCurl(requests[index], location.origin, namespace)),
+			Block("Policy rule", formatPolicy(requests[index])),
+			requests[index].secrets?.length > 0 &&
+				h(
+					"p",
+					{ class: "help" },
+					"Secret values are left out. Replace each <placeholder>; the CLI reads a value of “-” from standard input.",
+				),
+		),
+	);
 }
 
 /**
  * Say what belongs in an empty list. `command` is the CLI command that creates the first entry.
  * @param {{icon?: string, title: Content, text?: Content, action?: Content, command?: string}} options
  */
-export const Empty = ({ icon = "box", title, text, action, command }) => h("div", { class: "empty" },
-	Icon(icon), h("h2", null, title), text && h("p", { class: "muted" }, text), action,
-	command && CodeBlock(command, "command"));
+export const Empty = ({ icon = "box", title, text, action, command }) =>
+	h(
+		"div",
+		{ class: "empty" },
+		Icon(icon),
+		h("h2", null, title),
+		text && h("p", { class: "muted" }, text),
+		action,
+		command && CodeBlock(command, "command"),
+	);
 
 /** Draw a link to the explanation of a denied request, if the server can explain it. */
 export function WhyDenied({ status, request }) {
@@ -107,4 +168,8 @@ export function Failure(error, hint) {
 }
 
 export const Placeholder = () =>
-	h("div", { class: "placeholder", "aria-busy": true }, [0, 1, 2, 3, 4].map(() => h("div")));
+	h(
+		"div",
+		{ class: "placeholder", "aria-busy": true },
+		[0, 1, 2, 3, 4].map(() => h("div")),
+	);

@@ -14,8 +14,10 @@ const TIMESTAMP = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 const COPY_FROM_LENGTH = 20;
 const COLLAPSE_FROM = 4;
 
-const hasText = (value) => typeof value === "string" ? value !== "" && !TIMESTAMP.test(value)
-	: (isObject(value) || Array.isArray(value)) && Object.values(value).some(hasText);
+const hasText = (value) =>
+	typeof value === "string"
+		? value !== "" && !TIMESTAMP.test(value)
+		: (isObject(value) || Array.isArray(value)) && Object.values(value).some(hasText);
 const isPEM = (value) => typeof value === "string" && value.startsWith("-----BEGIN");
 
 function download(name, text) {
@@ -25,16 +27,31 @@ function download(name, text) {
 }
 
 const DownloadButton = (name, text) =>
-	Button({ kind: "quiet", icon: "download", label: `Download ${name}`, onclick: () => download(`${name}.pem`, `${text.trim()}\n`) });
+	Button({
+		kind: "quiet",
+		icon: "download",
+		label: `Download ${name}`,
+		onclick: () => download(`${name}.pem`, `${text.trim()}\n`),
+	});
 
-const Moment = (time) => new Date(time).getTime() > 0
-	? [formatTime(time), " ", h("span", { class: "muted" }, "(", Time(time), ")")] : h("span", { class: "muted" }, "Never");
+const Moment = (time) =>
+	new Date(time).getTime() > 0
+		? [formatTime(time), " ", h("span", { class: "muted" }, "(", Time(time), ")")]
+		: h("span", { class: "muted" }, "Never");
 
 function Text(name, text) {
 	const lines = text.split("\n");
-	const content = isPEM(text) ? h("details", null, h("summary", { class: "mono" }, lines[0]), h("pre", null, text)) : h("pre", null, text);
-	return h("div", { class: "value" }, content, isPEM(text) && DownloadButton(name, text),
-		text.length >= COPY_FROM_LENGTH && Button({ kind: "quiet", icon: "copy", label: `Copy ${name}`, onclick: () => copyText(text, name) }));
+	const content = isPEM(text)
+		? h("details", null, h("summary", { class: "mono" }, lines[0]), h("pre", null, text))
+		: h("pre", null, text);
+	return h(
+		"div",
+		{ class: "value" },
+		content,
+		isPEM(text) && DownloadButton(name, text),
+		text.length >= COPY_FROM_LENGTH &&
+			Button({ kind: "quiet", icon: "copy", label: `Copy ${name}`, onclick: () => copyText(text, name) }),
+	);
 }
 
 /** Draw one value. `field` is its declaration, if there is one. */
@@ -42,8 +59,16 @@ export function Value(name, value, field) {
 	if (isEmpty(value)) return h("span", { class: "muted" }, "None");
 	if (field ? field.isSecret : hasText(value)) {
 		const text = field?.isBase64 && decodeBase64(value);
-		return [h("div", { class: "value" }, SecretValue(name, value), isPEM(value) && DownloadButton(name, value)),
-			text && h("div", { class: "value labelled" }, h("span", { class: "help" }, "Decoded"), SecretValue(`decoded ${name}`, text))];
+		return [
+			h("div", { class: "value" }, SecretValue(name, value), isPEM(value) && DownloadButton(name, value)),
+			text &&
+				h(
+					"div",
+					{ class: "value labelled" },
+					h("span", { class: "help" }, "Decoded"),
+					SecretValue(`decoded ${name}`, text),
+				),
+		];
 	}
 	if (typeof value === "boolean") return value ? "Yes" : "No";
 	if (typeof value === "number" && field?.format === "seconds") return value ? formatDuration(value) : "0";
@@ -52,11 +77,25 @@ export function Value(name, value, field) {
 	if (Array.isArray(value)) {
 		if (value.every(isPEM)) return Text(name, value.map((item) => item.trim()).join("\n"));
 		const isShort = value.every((item) => typeof item !== "object" && String(item).length < 50);
-		if (isShort) return h("div", { class: "row" }, value.map((item) => h("code", { class: "chip" }, item)));
-		return h("div", { class: "stack tight" }, value.map((item) => Value(name, item, {})));
+		if (isShort)
+			return h(
+				"div",
+				{ class: "row" },
+				value.map((item) => h("code", { class: "chip" }, item)),
+			);
+		return h(
+			"div",
+			{ class: "stack tight" },
+			value.map((item) => Value(name, item, {})),
+		);
 	}
 	if (!isObject(value)) return formatValue(value);
-	return Properties(Object.entries(value).map(([key, item]) => [key, Value(key, item, { format: field?.additionalProperties?.format })]));
+	return Properties(
+		Object.entries(value).map(([key, item]) => [
+			key,
+			Value(key, item, { format: field?.additionalProperties?.format }),
+		]),
+	);
 }
 
 /** Draw all values of a response's `data`. Those that are not set are collapsed. */
@@ -64,27 +103,50 @@ export function Record(data, fields) {
 	const order = (name) => fields.findIndex((field) => field.name === name) >>> 0;
 	const rows = Object.entries(data)
 		.map(([name, value]) => ({ name, value, field: fields.find((field) => field.name === name) }))
-		.filter(({ field }) => !field?.deprecated).sort((a, b) => order(a.name) - order(b.name));
+		.filter(({ field }) => !field?.deprecated)
+		.sort((a, b) => order(a.name) - order(b.name));
 	const unset = rows.filter(({ value, field }) => isEmpty(value) || (!value && !field?.default));
 	const collapsed = unset.length >= COLLAPSE_FROM && unset.length < rows.length ? unset : [];
-	const List = (shown) => Properties(shown.map(({ name, value, field }) =>
-		[h("span", { title: field?.description }, formatLabel(name)), Value(name, value, field)]));
+	const List = (shown) =>
+		Properties(
+			shown.map(({ name, value, field }) => [
+				h("span", { title: field?.description }, formatLabel(name)),
+				Value(name, value, field),
+			]),
+		);
 	return [
 		List(rows.filter((row) => !collapsed.includes(row))),
-		collapsed.length > 0 && h("details", null, h("summary", null, `${collapsed.length} fields that are empty or off`), List(collapsed)),
+		collapsed.length > 0 &&
+			h("details", null, h("summary", null, `${collapsed.length} fields that are empty or off`), List(collapsed)),
 	];
 }
 
 const ENVELOPE_FIELDS = [
-	{ name: "client_token", isSecret: true }, { name: "token", isSecret: true }, { name: "lease_duration", format: "seconds" },
-	...["lease_id", "accessor", "policies", "token_policies", "identity_policies", "metadata", "entity_id", "token_type", "creation_path"]
-		.map((name) => ({ name })),
+	{ name: "client_token", isSecret: true },
+	{ name: "token", isSecret: true },
+	{ name: "lease_duration", format: "seconds" },
+	...[
+		"lease_id",
+		"accessor",
+		"policies",
+		"token_policies",
+		"identity_policies",
+		"metadata",
+		"entity_id",
+		"token_type",
+		"creation_path",
+	].map((name) => ({ name })),
 ];
 
 /** Draw a whole response: its warnings, data, lease and token. */
 export function Result(body, fields) {
 	const { lease_id, lease_duration, renewable } = body;
-	const data = { ...body.data, ...body.auth, ...body.wrap_info, ...(lease_id && { lease_id, lease_duration, renewable }) };
+	const data = {
+		...body.data,
+		...body.auth,
+		...body.wrap_info,
+		...(lease_id && { lease_id, lease_duration, renewable }),
+	};
 	return [
 		body.warnings?.map((warning) => Notice("warning", warning)),
 		isEmpty(data) ? Notice("ok", "Done.") : Record(data, [...fields, ...ENVELOPE_FIELDS]),

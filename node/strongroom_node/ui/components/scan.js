@@ -5,7 +5,8 @@ import { h, redraw } from "../render.js";
 import { Button, Notice } from "./basics.js";
 import { Failure, Placeholder } from "./page.js";
 
-const Hidden = (count) => Notice("warning", `A deny rule in your policies hides ${pluralize(count, "entry", "entries")}.`);
+const Hidden = (count) =>
+	Notice("warning", `A deny rule in your policies hides ${pluralize(count, "entry", "entries")}.`);
 
 /**
  * Start a scan. `step(cursor)` returns `{items, next, hidden}`, and is repeated until `pageSize` more items have arrived or
@@ -31,9 +32,13 @@ export function startScan({ step, signal, pageSize = 100 }) {
 	function Items(Results, Nothing) {
 		if (!scan.items.length) return scan.error ? Failure(scan.error) : scan.isBusy ? Placeholder() : Nothing();
 		const onclick = () => advance(scan.items.length + pageSize);
-		return h("div", { class: "stack tight" }, Results(scan.items),
+		return h(
+			"div",
+			{ class: "stack tight" },
+			Results(scan.items),
 			scan.error && Notice("danger", `These results are incomplete: ${scan.error.message}`),
-			scan.next && h("div", null, Button({ busy: scan.isBusy, onclick }, scan.isBusy ? "Loading…" : "Load more")));
+			scan.next && h("div", null, Button({ busy: scan.isBusy, onclick }, scan.isBusy ? "Loading…" : "Load more")),
+		);
 	}
 	return scan;
 }

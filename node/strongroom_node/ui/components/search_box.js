@@ -20,7 +20,17 @@ function submitSearch(event) {
 	else navigate("sys/search", { text });
 }
 
-export const SearchBox = () => h("form", { class: "search", role: "search", onsubmit: submitSearch },
-	Icon("search"),
-	h("input", { id: "search", "aria-label": "Search or go to a path", placeholder: "Search or go to a path", ...VERBATIM, "aria-keyshortcuts": "/" }),
-	h("kbd", { "aria-hidden": true }, "/"));
+export const SearchBox = () =>
+	h(
+		"form",
+		{ class: "search", role: "search", onsubmit: submitSearch },
+		Icon("search"),
+		h("input", {
+			id: "search",
+			"aria-label": "Search or go to a path",
+			placeholder: "Search or go to a path",
+			...VERBATIM,
+			"aria-keyshortcuts": "/",
+		}),
+		h("kbd", { "aria-hidden": true }, "/"),
+	);

@@ -14,7 +14,11 @@ export const isRevealed = (id) => timers.has(id);
 
 export function toggleRevealed(id) {
 	clearTimeout(timers.get(id));
-	if (!timers.delete(id)) timers.set(id, setTimeout(() => toggleRevealed(id), REVEAL_MS));
+	if (!timers.delete(id))
+		timers.set(
+			id,
+			setTimeout(() => toggleRevealed(id), REVEAL_MS),
+		);
 	redraw();
 }
 
@@ -24,8 +28,13 @@ export function maskAll() {
 
 document.addEventListener("visibilitychange", maskAll);
 
-export const RevealButton = (id, name) => Button({ kind: "quiet", icon: isRevealed(id) ? "hide" : "eye",
-	label: `${isRevealed(id) ? "Hide" : "Reveal"} ${name}`, onclick: () => toggleRevealed(id) });
+export const RevealButton = (id, name) =>
+	Button({
+		kind: "quiet",
+		icon: isRevealed(id) ? "hide" : "eye",
+		label: `${isRevealed(id) ? "Hide" : "Reveal"} ${name}`,
+		onclick: () => toggleRevealed(id),
+	});
 
 // A canvas keeps the QR code of a TOTP key out of the document's attributes.
 async function drawImage(canvas, encoded) {
@@ -33,15 +42,19 @@ async function drawImage(canvas, encoded) {
 	Object.assign(canvas, { width: image.width, height: image.height }).getContext("2d").drawImage(image, 0, 0);
 }
 
-const Revealed = (name, text) => name === "barcode" && text.startsWith(PNG_IN_BASE64)
-	? h("canvas", { role: "img", "aria-label": "QR code", oncreate: (canvas) => drawImage(canvas, text) })
-	: h("pre", { translate: "no" }, text);
+const Revealed = (name, text) =>
+	name === "barcode" && text.startsWith(PNG_IN_BASE64)
+		? h("canvas", { role: "img", "aria-label": "QR code", oncreate: (canvas) => drawImage(canvas, text) })
+		: h("pre", { translate: "no" }, text);
 
 /** Draw a masked value with buttons that reveal and copy it. `id` must be unique on the page. */
 export function SecretValue(name, value, id = name) {
 	const text = formatValue(value);
-	return h("div", { class: "value" },
+	return h(
+		"div",
+		{ class: "value" },
 		isRevealed(id) ? Revealed(name, text) : h("span", { class: "mask", role: "img", "aria-label": "Hidden" }, MASK),
 		RevealButton(id, name),
-		Button({ kind: "quiet", icon: "copy", label: `Copy ${name}`, onclick: () => copyText(text, name) }));
+		Button({ kind: "quiet", icon: "copy", label: `Copy ${name}`, onclick: () => copyText(text, name) }),
+	);
 }

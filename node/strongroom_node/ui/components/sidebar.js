@@ -16,33 +16,66 @@ let isExpanded = false;
 function selectMounts() {
 	const engines = catalog.mounts.filter((mount) => !mount.isAuth && !["system", "identity"].includes(mount.type));
 	const preferred = [...listPinnedMounts(), ...listRecentPaths()].map(findMount);
-	const selected = [...new Set([...preferred, ...engines])].filter((mount) => engines.includes(mount)).slice(0, MOUNTS_MAX);
-	return engines.filter((mount) => selected.includes(mount)).map((mount) => ({ ...mount, title: mount.path.slice(0, -1) }));
+	const selected = [...new Set([...preferred, ...engines])]
+		.filter((mount) => engines.includes(mount))
+		.slice(0, MOUNTS_MAX);
+	return engines
+		.filter((mount) => selected.includes(mount))
+		.map((mount) => ({ ...mount, title: mount.path.slice(0, -1) }));
 }
 
 function listEntries(section) {
 	const pages = listPermitted().filter((page) => page.menu?.group === section);
-	return [...(section === "Secrets" ? selectMounts() : []), ...pages.map((page) => ({ ...page.menu, id: page.id, path: page.path }))];
+	return [
+		...(section === "Secrets" ? selectMounts() : []),
+		...pages.map((page) => ({ ...page.menu, id: page.id, path: page.path })),
+	];
 }
 
 function findCurrentEntry(entries, path, pageID) {
 	const mountEntry = entries.find((entry) => !entry.id && `${path}/`.startsWith(entry.path));
 	const listID = findMount(path)?.isAuth ? "auth-methods" : "engines";
-	return mountEntry ?? entries.find((entry) => entry.id === pageID) ?? entries.find((entry) =>
-		entry.id === listID && !["system", undefined].includes(findMount(path)?.type));
+	return (
+		mountEntry ??
+		entries.find((entry) => entry.id === pageID) ??
+		entries.find((entry) => entry.id === listID && !["system", undefined].includes(findMount(path)?.type))
+	);
 }
 
 export function Sidebar({ path, pageID, onclick }) {
-	const sections = SECTIONS.map((title) => ({ title, entries: listEntries(title) })).filter(({ entries }) => entries.length);
-	const current = findCurrentEntry(sections.flatMap(({ entries }) => entries), path, pageID);
-	const Entry = (entry) => h("li", { key: entry.path },
-		h("a", { href: link(entry.path), "aria-current": entry === current ? "page" : null, onclick },
-			Icon(entry.icon), h("span", null, entry.title)));
+	const sections = SECTIONS.map((title) => ({ title, entries: listEntries(title) })).filter(
+		({ entries }) => entries.length,
+	);
+	const current = findCurrentEntry(
+		sections.flatMap(({ entries }) => entries),
+		path,
+		pageID,
+	);
+	const Entry = (entry) =>
+		h(
+			"li",
+			{ key: entry.path },
+			h(
+				"a",
+				{ href: link(entry.path), "aria-current": entry === current ? "page" : null, onclick },
+				Icon(entry.icon),
+				h("span", null, entry.title),
+			),
+		);
 	function Section({ title, entries }) {
 		const list = h("ul", { "aria-label": title || null }, entries.map(Entry));
-		if (title !== COLLAPSED_SECTION) return h("div", { key: title }, title && h("p", { class: "caption" }, title), list);
-		return h("details", { key: title, open: isExpanded || entries.includes(current), ontoggle: (event) => (isExpanded = event.target.open) },
-			h("summary", { class: "caption" }, title), list);
+		if (title !== COLLAPSED_SECTION)
+			return h("div", { key: title }, title && h("p", { class: "caption" }, title), list);
+		return h(
+			"details",
+			{
+				key: title,
+				open: isExpanded || entries.includes(current),
+				ontoggle: (event) => (isExpanded = event.target.open),
+			},
+			h("summary", { class: "caption" }, title),
+			list,
+		);
 	}
 	return h("nav", { class: "sidebar", id: "sidebar", "aria-label": "Main" }, Brand(), sections.map(Section));
 }

@@ -34,7 +34,8 @@ export function isUndoOnPage() {
 	return path === offer?.path && (offer.view ? query.view === offer.view : query.view !== "edit");
 }
 
-export const isUndoKey = (event) => event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.altKey;
+export const isUndoKey = (event) =>
+	event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.altKey;
 
 export const clearStatus = () => show(null);
 
@@ -71,7 +72,10 @@ export async function copyText(text, what) {
 	document.addEventListener("copy", fill);
 	let isCopied = document.execCommand("copy");
 	document.removeEventListener("copy", fill);
-	isCopied ||= await navigator.clipboard?.writeText(text).then(() => true, () => false);
+	isCopied ||= await navigator.clipboard?.writeText(text).then(
+		() => true,
+		() => false,
+	);
 	if (isCopied) announce(`Copied ${what}.`, "ok", findOffer());
 	else announce("The browser does not allow copying. Select the text instead.", "warning", findOffer());
 	return isCopied;
@@ -79,10 +83,22 @@ export async function copyText(text, what) {
 
 /** Draw the current message. `hasShortcut` says whether the keyboard shortcut would undo the change now. */
 export function StatusRegion({ hasShortcut = false } = {}) {
-	return h("div", { class: "status", role: "status" }, current && h("div", { class: `toast ${current.tone}` },
-		Icon(current.tone),
-		h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),
-		current.undo && Button({ icon: "undo", onclick: undoLast, "aria-keyshortcuts": hasShortcut ? "Control+Z Meta+Z" : null },
-			"Undo", hasShortcut && h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z")),
-		Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) })));
+	return h(
+		"div",
+		{ class: "status", role: "status" },
+		current &&
+			h(
+				"div",
+				{ class: `toast ${current.tone}` },
+				Icon(current.tone),
+				h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),
+				current.undo &&
+					Button(
+						{ icon: "undo", onclick: undoLast, "aria-keyshortcuts": hasShortcut ? "Control+Z Meta+Z" : null },
+						"Undo",
+						hasShortcut && h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z"),
+					),
+				Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) }),
+			),
+	);
 }

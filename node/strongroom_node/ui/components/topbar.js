@@ -20,39 +20,81 @@ function NamespacePicker() {
 	const value = currentNamespace();
 	const paths = [...new Set([...catalog.namespaces, value])];
 	const onchange = (event) => navigate("", { namespace: event.target.value });
-	return paths.some(Boolean) && h("select", { class: "namespace", "aria-label": "Namespace", title: "Namespace", value, onchange },
-		Options(paths.map((path) => [path, path || "root"])));
+	return (
+		paths.some(Boolean) &&
+		h(
+			"select",
+			{ class: "namespace", "aria-label": "Namespace", title: "Namespace", value, onchange },
+			Options(paths.map((path) => [path, path || "root"])),
+		)
+	);
 }
 
 export function TopBar({ isMenuOpen, toggleMenu, widgets }) {
 	const remaining = (session.expiresAt - Date.now()) / 1000;
-	return h("header", { class: "topbar" },
+	return h(
+		"header",
+		{ class: "topbar" },
 		h("button", { class: "button skip", onclick: () => document.querySelector("h1")?.focus() }, "Skip to content"),
-		Button({ kind: "quiet menu", icon: "menu", label: "Menu", "aria-expanded": isMenuOpen, "aria-controls": "sidebar", onclick: toggleMenu }),
+		Button({
+			kind: "quiet menu",
+			icon: "menu",
+			label: "Menu",
+			"aria-expanded": isMenuOpen,
+			"aria-controls": "sidebar",
+			onclick: toggleMenu,
+		}),
 		NamespacePicker(),
 		SearchBox(),
-		h("div", { class: "widgets" }, widgets.map((view) => view())),
-		Button({ kind: "quiet account", icon: "user", onclick: openAccount },
+		h(
+			"div",
+			{ class: "widgets" },
+			widgets.map((view) => view()),
+		),
+		Button(
+			{ kind: "quiet account", icon: "user", onclick: openAccount },
 			h("span", { class: "wide" }, session.token?.meta?.username ?? session.token?.display_name),
-			session.expiresAt > 0 && h("span", { class: remaining < EXPIRY_WARNING_SECONDS ? "wide warning" : "wide muted" },
-				`${formatSpan(Math.max(remaining, 0))} left`)),
-		Button({ kind: "quiet", icon: "logout", label: "Log out", onclick: logOut }));
+			session.expiresAt > 0 &&
+				h(
+					"span",
+					{ class: remaining < EXPIRY_WARNING_SECONDS ? "wide warning" : "wide muted" },
+					`${formatSpan(Math.max(remaining, 0))} left`,
+				),
+		),
+		Button({ kind: "quiet", icon: "logout", label: "Log out", onclick: logOut }),
+	);
 }
 
 function openAccount() {
 	const { display_name: name, policies, identity_policies: inherited, path, accessor, renewable } = session.token;
-	openDialog("Your token", (close) => h("div", { class: "stack tight" },
-		Properties([
-			["Name", name],
-			["Policies", [...policies, ...(inherited ?? [])].join(", ")],
-			["Expires", session.expiresAt ? Time(session.expiresAt) : "Never"],
-			["Created by", h("code", null, path)],
-			accessor && ["Accessor", h("code", null, accessor)],
-			["Server", [session.seal?.cluster_name, session.seal?.version].filter(Boolean).join(", ")],
-		]),
-		Field({ id: "theme", label: "Theme", tag: "select", value: currentTheme(), onchange: (event) => setTheme(event.target.value) },
-			Options(THEMES)),
-		h("div", { class: "actions" },
-			Button({ icon: "copy", onclick: () => copyText(getToken(), "your token").then(close) }, "Copy token"),
-			renewable && Button({ icon: "clock", onclick: reportErrors(renew) }, "Renew"))));
+	openDialog("Your token", (close) =>
+		h(
+			"div",
+			{ class: "stack tight" },
+			Properties([
+				["Name", name],
+				["Policies", [...policies, ...(inherited ?? [])].join(", ")],
+				["Expires", session.expiresAt ? Time(session.expiresAt) : "Never"],
+				["Created by", h("code", null, path)],
+				accessor && ["Accessor", h("code", null, accessor)],
+				["Server", [session.seal?.cluster_name, session.seal?.version].filter(Boolean).join(", ")],
+			]),
+			Field(
+				{
+					id: "theme",
+					label: "Theme",
+					tag: "select",
+					value: currentTheme(),
+					onchange: (event) => setTheme(event.target.value),
+				},
+				Options(THEMES),
+			),
+			h(
+				"div",
+				{ class: "actions" },
+				Button({ icon: "copy", onclick: () => copyText(getToken(), "your token").then(close) }, "Copy token"),
+				renewable && Button({ icon: "clock", onclick: reportErrors(renew) }, "Renew"),
+			),
+		),
+	);
 }

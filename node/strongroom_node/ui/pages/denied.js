@@ -36,9 +36,18 @@ function buildBody({ path, operation, subject, value }) {
 function buildRequest(state) {
 	const { subject } = state;
 	const body = buildBody(state);
-	const flags = subject ? [subject === "token" ? "-" : body[subject]].flat().map((value) => `-${SUBJECTS[subject][2]}=${value}`) : [];
-	return { label: "Explain", method: "POST", path: PATH, body, sudo: Boolean(subject), secrets: subject === "token" ? ["token"] : [],
-		cli: ["policy", "explain", ...flags, body.operation, body.path || "PATH"] };
+	const flags = subject
+		? [subject === "token" ? "-" : body[subject]].flat().map((value) => `-${SUBJECTS[subject][2]}=${value}`)
+		: [];
+	return {
+		label: "Explain",
+		method: "POST",
+		path: PATH,
+		body,
+		sudo: Boolean(subject),
+		secrets: subject === "token" ? ["token"] : [],
+		cli: ["policy", "explain", ...flags, body.operation, body.path || "PATH"],
+	};
 }
 
 async function explain(state) {
@@ -49,9 +58,15 @@ async function explain(state) {
 		const result = (await write(PATH, body)).data;
 		const can = await loadCapabilities(result.policies.map((name) => POLICIES + name));
 		// Every token has the default policy, so it is the last choice for a new rule.
-		const editable = result.policies.filter((name) => name !== "root" && can(POLICIES + name, "read", "update"))
+		const editable = result.policies
+			.filter((name) => name !== "root" && can(POLICIES + name, "read", "update"))
 			.sort((a, b) => Number(a === "default") - Number(b === "default"));
-		Object.assign(outcome, { result, can, editable, policy: editable.find((name) => name === result.rules[0]?.policy) ?? editable[0] });
+		Object.assign(outcome, {
+			result,
+			can,
+			editable,
+			policy: editable.find((name) => name === result.rules[0]?.policy) ?? editable[0],
+		});
 	} catch (error) {
 		outcome.error = error;
 	}
@@ -65,15 +80,30 @@ async function preview(state) {
 	if (before.trimStart().startsWith("{")) throw new Error(`The policy ${name} is JSON. Add the rule in its editor.`);
 	const after = `${before.trimEnd()}\n\n${result.suggested_rule.trimEnd()}\n`;
 	const { data } = await write(PATH, { ...body, proposed_policies: { [name]: after } });
-	const text = [Verdict(data, "With this change: "), TextDiff(before, after),
-		h("p", { class: "muted" }, `Nothing has been saved yet. The change applies to every token with the policy ${name}.`)];
+	const text = [
+		Verdict(data, "With this change: "),
+		TextDiff(before, after),
+		h(
+			"p",
+			{ class: "muted" },
+			`Nothing has been saved yet. The change applies to every token with the policy ${name}.`,
+		),
+	];
 	async function run() {
 		await requireUnchanged(readText, before, name);
 		await write(POLICIES + name, { policy: after });
-		await offerRevert({ name, path: POLICIES + name, text: `Saved policy ${name}.`, effect: "Undo restores the previous text.", read: readText,
-			revert: () => write(POLICIES + name, { policy: before }), afterUndo: () => state.signal.aborted || explain(state) });
+		await offerRevert({
+			name,
+			path: POLICIES + name,
+			text: `Saved policy ${name}.`,
+			effect: "Undo restores the previous text.",
+			read: readText,
+			revert: () => write(POLICIES + name, { policy: before }),
+			afterUndo: () => state.signal.aborted || explain(state),
+		});
 	}
-	if (await confirmAction({ title: `Preview of ${name}`, text, action: "Save policy", kind: "primary", run })) await explain(state);
+	if (await confirmAction({ title: `Preview of ${name}`, text, action: "Save policy", kind: "primary", run }))
+		await explain(state);
 }
 
 const Verdict = ({ allowed, summary }, prefix) => Notice(allowed ? "ok" : "danger", prefix, h("strong", null, summary));
@@ -84,22 +114,63 @@ function Result(state) {
 	const rows = [
 		...result.rules.map((rule) => ({ ...rule, effect: Badge(result.allowed ? "ok" : "danger", "Decides") })),
 		...result.overridden_rules.map((rule) => ({ ...rule, effect: Badge("", "Overridden") })),
-		...result.skipped_rules.map((rule) => ({ ...rule, effect: Badge("warning", rule.reason === "expired" ? "Expired" : "Template has no value") })),
+		...result.skipped_rules.map((rule) => ({
+			...rule,
+			effect: Badge("warning", rule.reason === "expired" ? "Expired" : "Template has no value"),
+		})),
 	];
 	return [
-		h("div", { class: "stack tight" }, Verdict(result), result.hints.map((hint) => Notice("info", hint)),
-			result.policies.length > 0 && h("p", { class: "muted" }, "Policies: ", result.policies.map((name, index) => [index > 0 && ", ", Policy(name)]))),
-		rows.length > 0 && Section({ title: "Matching rules" }, Table({ label: "Matching rules", rows, columns: [
-			{ title: "Path", cell: (rule) => h("code", { title: rule.resolved_path }, rule.path) },
-			{ title: "Capabilities", cell: (rule) => rule.capabilities.join(", ") },
-			{ title: "Policy", cell: (rule) => [Policy(rule.policy), `, line ${rule.line}`] },
-			{ title: "Effect", cell: (rule) => rule.effect },
-		] }), result.overridden_rules.length > 0 && h("p", { class: "help" }, "Only the most specific matching path applies.")),
-		result.suggested_rule && Section({ title: "Add this rule to allow it" }, CodeBlock(result.suggested_rule.trimEnd(), "rule"),
-			editable.length ? h("form", { class: "inline", onsubmit: reportErrors(() => preview(state)) },
-				Field({ id: "policy", label: "Add it to", tag: "select", value: state.policy, onchange: (event) => (state.policy = event.target.value) }, Options(editable)),
-				Button({ type: "submit" }, "Preview"))
-				: h("p", { class: "muted" }, "Send it to someone who manages your policies.")),
+		h(
+			"div",
+			{ class: "stack tight" },
+			Verdict(result),
+			result.hints.map((hint) => Notice("info", hint)),
+			result.policies.length > 0 &&
+				h(
+					"p",
+					{ class: "muted" },
+					"Policies: ",
+					result.policies.map((name, index) => [index > 0 && ", ", Policy(name)]),
+				),
+		),
+		rows.length > 0 &&
+			Section(
+				{ title: "Matching rules" },
+				Table({
+					label: "Matching rules",
+					rows,
+					columns: [
+						{ title: "Path", cell: (rule) => h("code", { title: rule.resolved_path }, rule.path) },
+						{ title: "Capabilities", cell: (rule) => rule.capabilities.join(", ") },
+						{ title: "Policy", cell: (rule) => [Policy(rule.policy), `, line ${rule.line}`] },
+						{ title: "Effect", cell: (rule) => rule.effect },
+					],
+				}),
+				result.overridden_rules.length > 0 &&
+					h("p", { class: "help" }, "Only the most specific matching path applies."),
+			),
+		result.suggested_rule &&
+			Section(
+				{ title: "Add this rule to allow it" },
+				CodeBlock(result.suggested_rule.trimEnd(), "rule"),
+				editable.length
+					? h(
+							"form",
+							{ class: "inline", onsubmit: reportErrors(() => preview(state)) },
+							Field(
+								{
+									id: "policy",
+									label: "Add it to",
+									tag: "select",
+									value: state.policy,
+									onchange: (event) => (state.policy = event.target.value),
+								},
+								Options(editable),
+							),
+							Button({ type: "submit" }, "Preview"),
+						)
+					: h("p", { class: "muted" }, "Send it to someone who manages your policies."),
+			),
 	];
 }
 
@@ -109,29 +180,70 @@ function Form(state, can) {
 	async function oninput({ target: { value: subject } }) {
 		// Clear the value, which would otherwise show a token as text.
 		Object.assign(state, { subject, value: "" });
-		if (subject === "entity_id" && can(ALIASES, "list")) state.aliases = (await list(ALIASES, { limit: ALIASES_MAX })).key_info;
+		if (subject === "entity_id" && can(ALIASES, "list"))
+			state.aliases = (await list(ALIASES, { limit: ALIASES_MAX })).key_info;
 	}
 	const aliases = state.subject === "entity_id" && state.aliases;
-	return h("form", { class: "full", onsubmit: () => explain(state) },
-		h("div", { class: "query" },
+	return h(
+		"form",
+		{ class: "full", onsubmit: () => explain(state) },
+		h(
+			"div",
+			{ class: "query" },
 			bind("operation", "Operation", { tag: "select" }, Options(OPERATIONS)),
-			bind("path", "API path", { class: "mono", required: true, placeholder: "secret/data/team/db" })),
-		can(PATH, "update", "sudo") && h("div", { class: "query" },
-			bind("subject", "Caller", { tag: "select", oninput: reportErrors(oninput) }, Options(Object.entries(SUBJECTS).map(([name, [text]]) => [name, text]))),
-			state.subject && bind("value", SUBJECTS[state.subject][1], { required: true, type: state.subject === "token" ? "password" : "text",
-				list: aliases && "aliases", placeholder: aliases && "Type a username to find it" })),
-		aliases && h("datalist", { id: "aliases" },
-			Options(Object.values(aliases).map((alias) => [alias.canonical_id, `${alias.name} (${alias.mount_path})`]))),
+			bind("path", "API path", { class: "mono", required: true, placeholder: "secret/data/team/db" }),
+		),
+		can(PATH, "update", "sudo") &&
+			h(
+				"div",
+				{ class: "query" },
+				bind(
+					"subject",
+					"Caller",
+					{ tag: "select", oninput: reportErrors(oninput) },
+					Options(Object.entries(SUBJECTS).map(([name, [text]]) => [name, text])),
+				),
+				state.subject &&
+					bind("value", SUBJECTS[state.subject][1], {
+						required: true,
+						type: state.subject === "token" ? "password" : "text",
+						list: aliases && "aliases",
+						placeholder: aliases && "Type a username to find it",
+					}),
+			),
+		aliases &&
+			h(
+				"datalist",
+				{ id: "aliases" },
+				Options(Object.values(aliases).map((alias) => [alias.canonical_id, `${alias.name} (${alias.mount_path})`])),
+			),
 		state.error?.status === 400 && Notice("danger", state.error.message),
-		h("div", null, Button({ kind: "primary", type: "submit" }, "Explain")));
+		h("div", null, Button({ kind: "primary", type: "submit" }, "Explain")),
+	);
 }
 
 export default async function openDenied({ query, signal }) {
 	const operation = OPERATIONS.includes(query.operation) ? query.operation : "read";
 	const state = { signal, path: query.path ?? "", operation, subject: "", value: "" };
 	const [can] = await Promise.all([loadCapabilities([PATH, ALIASES]), state.path && explain(state)]);
-	const Outcome = () => state.result ? Result(state) : state.error ? state.error.status !== 400 && Failure(state.error)
-		: Empty({ icon: "help", title: "Why is a request denied?", text: "Enter its path to see the deciding rule, and a rule that would allow it." });
-	return () => Page({ title: "Explain access", summary: "Evaluate a request without sending it. To include its parameters, use the CLI.", requests: () => [buildRequest(state)] },
-		Form(state, can), h("div", { class: "stack", "aria-live": "polite" }, Outcome()));
+	const Outcome = () =>
+		state.result
+			? Result(state)
+			: state.error
+				? state.error.status !== 400 && Failure(state.error)
+				: Empty({
+						icon: "help",
+						title: "Why is a request denied?",
+						text: "Enter its path to see the deciding rule, and a rule that would allow it.",
+					});
+	return () =>
+		Page(
+			{
+				title: "Explain access",
+				summary: "Evaluate a request without sending it. To include its parameters, use the CLI.",
+				requests: () => [buildRequest(state)],
+			},
+			Form(state, can),
+			h("div", { class: "stack", "aria-live": "polite" }, Outcome()),
+		);
 }

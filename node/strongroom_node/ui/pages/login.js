@@ -7,7 +7,14 @@ import { currentNamespace, currentRoute, setNamespace } from "../router.js";
 import { logIn, session } from "../session.js";
 import { preferences } from "../storage.js";
 
-const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP", oidc: "OIDC", okta: "Okta", radius: "RADIUS" };
+const METHODS = {
+	token: "Token",
+	userpass: "Username and password",
+	ldap: "LDAP",
+	oidc: "OIDC",
+	okta: "Okta",
+	radius: "RADIUS",
+};
 
 /** Return the view of the login. `purpose` is a sentence that says why the user is asked to log in. */
 export function openLogin(purpose) {
@@ -16,14 +23,20 @@ export function openLogin(purpose) {
 	const state = { choice, advertised: {}, values: { mount }, mfa: null, error: "", isBusy: false };
 	document.title = "Log in · Strongroom";
 	loadMethods(state);
-	return () => Standalone(state.mfa ? "Verify your identity" : "Log in",
-		purpose && h("p", { class: "muted" }, purpose),
-		session.notice && Notice("info", session.notice),
-		h("form", { onsubmit: () => submit(state) },
-			state.mfa ? MFAFields(state) : MethodFields(state),
-			Button({ kind: "primary", type: "submit", busy: state.isBusy }, state.mfa ? "Verify" : "Log in"),
-			state.isBusy && state.popup && Button({ onclick: () => state.popup.abort() }, "Cancel"),
-			state.mfa && Button({ onclick: () => Object.assign(state, { mfa: null, error: "" }) }, "Back")));
+	return () =>
+		Standalone(
+			state.mfa ? "Verify your identity" : "Log in",
+			purpose && h("p", { class: "muted" }, purpose),
+			session.notice && Notice("info", session.notice),
+			h(
+				"form",
+				{ onsubmit: () => submit(state) },
+				state.mfa ? MFAFields(state) : MethodFields(state),
+				Button({ kind: "primary", type: "submit", busy: state.isBusy }, state.mfa ? "Verify" : "Log in"),
+				state.isBusy && state.popup && Button({ onclick: () => state.popup.abort() }, "Cancel"),
+				state.mfa && Button({ onclick: () => Object.assign(state, { mfa: null, error: "" }) }, "Back"),
+			),
+		);
 }
 
 async function loadMethods(state) {
@@ -50,17 +63,28 @@ function MethodFields(state) {
 		.map(([path, mount]) => [path, mount.description ? `${mount.description} (${path})` : path]);
 	const onchange = (event) => Object.assign(state, { choice: event.target.value, values: {}, error: "" });
 	return [
-		Field({ id: "method", label: "Method", tag: "select", value: choice, onchange },
-			Options([...Object.entries(METHODS), ...mounts])),
+		Field(
+			{ id: "method", label: "Method", tag: "select", value: choice, onchange },
+			Options([...Object.entries(METHODS), ...mounts]),
+		),
 		type === "token" && Input(state, "token", "Token", { type: "password", error, oncreate: focusUnlessChoosing }),
 		type === "oidc" && Input(state, "role", "Role", { required: false, error, placeholder: "The default role" }),
-		type !== "token" && type !== "oidc" && [
-			Input(state, "username", "Username", { autocomplete: "username" }),
-			Input(state, "password", "Password", { type: "password", autocomplete: "current-password", error }),
-		],
-		type !== "token" && !advertised[choice] && Input(state, "mount", "Mount path", { required: false, placeholder: type }),
-		Field({ id: "namespace", label: "Namespace", placeholder: "root", value: currentRoute().query.namespace ?? "",
-			oninput: (event) => setNamespace(event.target.value.trim()), onchange: () => loadMethods(state) }),
+		type !== "token" &&
+			type !== "oidc" && [
+				Input(state, "username", "Username", { autocomplete: "username" }),
+				Input(state, "password", "Password", { type: "password", autocomplete: "current-password", error }),
+			],
+		type !== "token" &&
+			!advertised[choice] &&
+			Input(state, "mount", "Mount path", { required: false, placeholder: type }),
+		Field({
+			id: "namespace",
+			label: "Namespace",
+			placeholder: "root",
+			value: currentRoute().query.namespace ?? "",
+			oninput: (event) => setNamespace(event.target.value.trim()),
+			onchange: () => loadMethods(state),
+		}),
 	];
 }
 
@@ -78,16 +102,32 @@ function MFAFields(state) {
 	const describe = (method) => method.name || method.type.toUpperCase();
 	const choices = listMFAChoices(state);
 	const methods = [...new Set(choices.map(({ method }) => method.id))].map(
-		(id) => choices.find(({ method }) => method.id === id).method);
+		(id) => choices.find(({ method }) => method.id === id).method,
+	);
 	return [
-		choices.filter(({ any }) => any.length > 1).map(({ name, any, method }) =>
-			Field({ id: `mfa-${name}`, label: `Method for ${name}`, tag: "select", value: method.id,
-				onchange: (event) => (state.values[`mfa-${name}`] = event.target.value) },
-			Options(any.map((each) => [each.id, describe(each)])))),
-		methods.map((method, index) => method.uses_passcode
-			? Input(state, method.id, `Passcode (${describe(method)})`,
-				{ autocomplete: "one-time-code", inputmode: "numeric", oncreate: index ? null : focus })
-			: Notice("info", `Choose Verify, then approve the ${describe(method)} notification on your device.`)),
+		choices
+			.filter(({ any }) => any.length > 1)
+			.map(({ name, any, method }) =>
+				Field(
+					{
+						id: `mfa-${name}`,
+						label: `Method for ${name}`,
+						tag: "select",
+						value: method.id,
+						onchange: (event) => (state.values[`mfa-${name}`] = event.target.value),
+					},
+					Options(any.map((each) => [each.id, describe(each)])),
+				),
+			),
+		methods.map((method, index) =>
+			method.uses_passcode
+				? Input(state, method.id, `Passcode (${describe(method)})`, {
+						autocomplete: "one-time-code",
+						inputmode: "numeric",
+						oncreate: index ? null : focus,
+					})
+				: Notice("info", `Choose Verify, then approve the ${describe(method)} notification on your device.`),
+		),
 		state.error && Notice("danger", state.error),
 	];
 }
@@ -116,7 +156,8 @@ async function submit(state) {
 	try {
 		if (isToken && /[^ -~]/.test(state.values.token.trim())) throw new Error("A token has only ASCII characters.");
 		const auth = isToken ? { client_token: state.values.token.trim() } : await authenticate(state);
-		if (!state.mfa) preferences.save("lastLogin", { choice: state.choice, mount: state.values.mount, namespace: currentNamespace() });
+		if (!state.mfa)
+			preferences.save("lastLogin", { choice: state.choice, mount: state.values.mount, namespace: currentNamespace() });
 		if (auth.mfa_requirement) Object.assign(state, { mfa: auth.mfa_requirement, values: {} });
 		else await logIn(auth.client_token, { isOwned: !isToken });
 	} catch (error) {

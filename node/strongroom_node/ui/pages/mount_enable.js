@@ -47,7 +47,8 @@ async function listTypes(isAuth) {
 	const types = { ...(isAuth ? METHODS : ENGINES) };
 	const plugins = (await loadCapabilities([CATALOG]))(CATALOG, "read") ? await read(CATALOG).catch(() => null) : null;
 	for (const name of plugins?.[isAuth ? "auth" : "secret"] ?? []) {
-		if (!["kv", "generic", "cubbyhole", "identity", "token"].includes(name)) types[name] ??= [name, "An installed plugin."];
+		if (!["kv", "generic", "cubbyhole", "identity", "token"].includes(name))
+			types[name] ??= [name, "An installed plugin."];
 	}
 	return types;
 }
@@ -57,17 +58,38 @@ export default async function openEnable(page) {
 	const types = await listTypes(isAuth);
 	const { type } = page.query;
 	if (Object.hasOwn(types, type)) return openForm(page, isAuth, type, types[type]);
-	return () => Page({ title: isAuth ? "Enable an auth method" : "Enable a secrets engine" },
-		h("ul", { class: "cards" }, Object.entries(types).map(([name, [title, description]]) =>
-			h("li", null, h("a", { class: "card", href: link(page.path, { type: name }) },
-				h("span", { class: "tile" }, Icon(findIcon(name.split("-")[0], isAuth))),
-				h("div", null, h("strong", null, title), h("p", { class: "help" }, description)))))));
+	return () =>
+		Page(
+			{ title: isAuth ? "Enable an auth method" : "Enable a secrets engine" },
+			h(
+				"ul",
+				{ class: "cards" },
+				Object.entries(types).map(([name, [title, description]]) =>
+					h(
+						"li",
+						null,
+						h(
+							"a",
+							{ class: "card", href: link(page.path, { type: name }) },
+							h("span", { class: "tile" }, Icon(findIcon(name.split("-")[0], isAuth))),
+							h("div", null, h("strong", null, title), h("p", { class: "help" }, description)),
+						),
+					),
+				),
+			),
+		);
 }
 
 function openForm(page, isAuth, type, [title, summary]) {
 	const values = { path: type.split("-")[0] };
 	const fields = [
-		{ name: "path", type: "string", required: true, isParameter: true, description: "The first part of every path in the mount." },
+		{
+			name: "path",
+			type: "string",
+			required: true,
+			isParameter: true,
+			description: "The first part of every path in the mount.",
+		},
 		{ name: "description", type: "string" },
 		{ name: "default_lease_ttl", type: "integer", format: "seconds", description: "Empty means the server's default." },
 		{ name: "max_lease_ttl", type: "integer", format: "seconds", description: "Empty means the server's maximum." },
@@ -77,10 +99,18 @@ function openForm(page, isAuth, type, [title, summary]) {
 		const { path: typed, description, listed, ...ttls } = { ...values, ...changes };
 		const path = typed.trim().replace(/^\/|\/$/g, "");
 		const config = { ...ttls, ...(listed && { listing_visibility: "unauth" }) };
-		const flags = Object.entries({ path, description, ...config }).filter(([, value]) => value)
+		const flags = Object.entries({ path, description, ...config })
+			.filter(([, value]) => value)
 			.map(([name, value]) => `-${name.replaceAll("_", "-")}=${value}`);
-		return { label: "Enable", method: "POST", path: `${page.path}/${path}`, body: { type, description, config }, sudo: isAuth,
-			cli: [isAuth ? "auth" : "secrets", "enable", ...flags, type], mountPath: `${isAuth ? "auth/" : ""}${path}/` };
+		return {
+			label: "Enable",
+			method: "POST",
+			path: `${page.path}/${path}`,
+			body: { type, description, config },
+			sudo: isAuth,
+			cli: [isAuth ? "auth" : "secrets", "enable", ...flags, type],
+			mountPath: `${isAuth ? "auth/" : ""}${path}/`,
+		};
 	}
 	async function submit(changes) {
 		const request = buildRequest(changes);
@@ -90,6 +120,9 @@ function openForm(page, isAuth, type, [title, summary]) {
 		navigate(request.mountPath);
 	}
 	const form = createForm({ fields, values, submit });
-	return () => Page({ title: `Enable ${title}`, summary, requests: () => [buildRequest(form.readChanges())] },
-		form.view({ text: "Enable" }, Button({ href: link(page.path) }, "Back")));
+	return () =>
+		Page(
+			{ title: `Enable ${title}`, summary, requests: () => [buildRequest(form.readChanges())] },
+			form.view({ text: "Enable" }, Button({ href: link(page.path) }, "Back")),
+		);
 }

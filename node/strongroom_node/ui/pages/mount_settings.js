@@ -26,8 +26,11 @@ const OVERRIDES = {
 };
 
 async function loadFields(mount) {
-	const tune = describeMount(await loadDocument("sys/"), "sys/").find(({ template }) => template === "sys/mounts/{path}/tune");
-	return tune.fields.filter(({ name }) => name !== "plugin_version" && (mount.isAuth || !AUTH_ONLY.includes(name)))
+	const tune = describeMount(await loadDocument("sys/"), "sys/").find(
+		({ template }) => template === "sys/mounts/{path}/tune",
+	);
+	return tune.fields
+		.filter(({ name }) => name !== "plugin_version" && (mount.isAuth || !AUTH_ONLY.includes(name)))
 		.map((field) => ({ ...field, ...OVERRIDES[field.name] }))
 		.sort((a, b) => Number(b.name === "description") - Number(a.name === "description"));
 }
@@ -40,19 +43,34 @@ export default async function openSettings(page) {
 	const [readPath, writePath] = ["read", "update"].map((capability) => findTunePath(mount, can, capability));
 	// The tune path returns the effective TTLs. Only the mount's entry shows whether they are inherited.
 	async function readValues() {
-		const [settings, entry] = await Promise.all([read(readPath ?? page.path), read(`sys/internal/ui/mounts/${mount.path}`)]);
+		const [settings, entry] = await Promise.all([
+			read(readPath ?? page.path),
+			read(`sys/internal/ui/mounts/${mount.path}`),
+		]);
 		return { ...settings, ...Object.fromEntries(TTLS.map((name) => [name, entry.config[name]])) };
 	}
 	const values = readPath || !canDisable(mount, can) ? await readValues() : null;
-	const buildRequest = (changes) => ({ label: "Tune", method: "POST", path: writePath, sudo: writePath.startsWith("sys/auth/"),
-		body: Object.fromEntries(Object.entries(changes).map(([name, value]) => [name, value || (RESETS[name] ?? value)])) });
+	const buildRequest = (changes) => ({
+		label: "Tune",
+		method: "POST",
+		path: writePath,
+		sudo: writePath.startsWith("sys/auth/"),
+		body: Object.fromEntries(Object.entries(changes).map(([name, value]) => [name, value || (RESETS[name] ?? value)])),
+	});
 	async function submit(changes) {
 		await requireUnchanged(readValues, values, mount.path);
 		await send(buildRequest(changes));
-		const previous = fields.filter(({ name }) => name in changes)
+		const previous = fields
+			.filter(({ name }) => name in changes)
 			.map((field) => [field.name, values[field.name] ?? parseField(field, formatField(field, undefined))]);
-		await offerRevert({ name: mount.path, path: page.path, text: `Saved the settings of ${mount.path}.`, effect: "Undo restores the previous settings.",
-			read: readValues, revert: () => send(buildRequest(Object.fromEntries(previous))) });
+		await offerRevert({
+			name: mount.path,
+			path: page.path,
+			text: `Saved the settings of ${mount.path}.`,
+			effect: "Undo restores the previous settings.",
+			read: readValues,
+			revert: () => send(buildRequest(Object.fromEntries(previous))),
+		});
 		reload();
 	}
 	const form = values && writePath && createForm({ fields, values, submit });
@@ -60,24 +78,40 @@ export default async function openSettings(page) {
 	const requests = () => [
 		{ label: "Read the settings", method: "GET", path: readPath ?? page.path },
 		form && buildRequest(form.readChanges()),
-		{ label: "Disable", method: "DELETE", path: formatMountPath(mount), sudo: mount.isAuth,
-			cli: [mount.isAuth ? "auth" : "secrets", "disable", mount.path.replace(/^auth\//, "")] },
+		{
+			label: "Disable",
+			method: "DELETE",
+			path: formatMountPath(mount),
+			sudo: mount.isAuth,
+			cli: [mount.isAuth ? "auth" : "secrets", "disable", mount.path.replace(/^auth\//, "")],
+		},
 	];
 	const summary = [`${formatType(mount)}, accessor `, h("code", null, mount.accessor)];
-	const actions = formatType(mount) === "kv v2" && Button({ href: link(mount.path, { view: "config" }) }, "Version settings");
-	return () => Page({ title: "Mount settings", summary, crumbs: [[mount.path, mount.path]], requests, actions },
-		form ? form.view({ text: "Save" }) : values && Record(values, fields),
-		canDisable(mount, can) && Section({ title: "Disable this mount" },
-			h("p", { class: "muted" }, describeLoss(mount)),
-			h("div", null, Button({ kind: "danger", icon: "trash", onclick: () => confirmDisable(mount) }, "Disable"))));
+	const actions =
+		formatType(mount) === "kv v2" && Button({ href: link(mount.path, { view: "config" }) }, "Version settings");
+	return () =>
+		Page(
+			{ title: "Mount settings", summary, crumbs: [[mount.path, mount.path]], requests, actions },
+			form ? form.view({ text: "Save" }) : values && Record(values, fields),
+			canDisable(mount, can) &&
+				Section(
+					{ title: "Disable this mount" },
+					h("p", { class: "muted" }, describeLoss(mount)),
+					h("div", null, Button({ kind: "danger", icon: "trash", onclick: () => confirmDisable(mount) }, "Disable")),
+				),
+		);
 }
 
-const describeLoss = ({ isAuth }) => `All of its data is deleted, and all of its ${isAuth ? "tokens" : "leases"} are revoked.`;
+const describeLoss = ({ isAuth }) =>
+	`All of its data is deleted, and all of its ${isAuth ? "tokens" : "leases"} are revoked.`;
 
 async function confirmDisable(mount) {
 	const name = mount.path.replace(/^auth\/|\/$/g, "");
 	const run = () => remove(formatMountPath(mount));
-	if (!(await confirmAction({ title: `Disable ${mount.path}?`, text: describeLoss(mount), action: "Disable", name, run }))) return;
+	if (
+		!(await confirmAction({ title: `Disable ${mount.path}?`, text: describeLoss(mount), action: "Disable", name, run }))
+	)
+		return;
 	announce(`Disabled ${mount.path}.`);
 	navigate("");
 }

@@ -16,28 +16,51 @@ const METHODS = { title: "Auth methods", action: "Enable method", enablePath: "s
 
 function PinButton({ path }) {
 	const isPinned = listPinnedMounts().includes(path);
-	return Button({ kind: "quiet", icon: "pin", label: `Pin ${path} to the sidebar`, "aria-pressed": isPinned, onclick: () => togglePin(path) });
+	return Button({
+		kind: "quiet",
+		icon: "pin",
+		label: `Pin ${path} to the sidebar`,
+		"aria-pressed": isPinned,
+		onclick: () => togglePin(path),
+	});
 }
 
 export default async function openMounts(page) {
 	const isAuth = page.path === "sys/auth/";
 	const { title, action, enablePath, needs } = isAuth ? METHODS : ENGINES;
 	const [can] = await Promise.all([loadCapabilities([`${enablePath}/new`]), refreshMounts()]);
-	const mounts = catalog.mounts.filter((mount) => mount.isAuth === isAuth && !["system", "identity"].includes(mount.type));
+	const mounts = catalog.mounts.filter(
+		(mount) => mount.isAuth === isAuth && !["system", "identity"].includes(mount.type),
+	);
 	let filter = "";
-	const matches = ({ path, type, description }) => `${path} ${type} ${description}`.toLowerCase().includes(filter.toLowerCase());
+	const matches = ({ path, type, description }) =>
+		`${path} ${type} ${description}`.toLowerCase().includes(filter.toLowerCase());
 	const columns = [
-		{ title: "Path", cell: ({ path, icon }) => h("a", { class: "entry", href: link(path) }, Icon(icon), h("code", null, path)) },
+		{
+			title: "Path",
+			cell: ({ path, icon }) => h("a", { class: "entry", href: link(path) }, Icon(icon), h("code", null, path)),
+		},
 		{ title: "Type", cell: (mount) => Badge("", formatType(mount)) },
 		{ title: "Description", cell: (mount) => mount.description },
 		!isAuth && { title: "Pin", class: "end", cell: PinButton },
 	];
-	const actions = can(`${enablePath}/new`, ...needs) && Button({ kind: "primary", icon: "plus", href: link(enablePath) }, action);
+	const actions =
+		can(`${enablePath}/new`, ...needs) && Button({ kind: "primary", icon: "plus", href: link(enablePath) }, action);
 	const requests = () => [{ label: "List mounts", method: "GET", path: "sys/internal/ui/mounts" }];
-	return () => Page({ title, actions, requests },
-		mounts.length > FILTER_FROM && h("input", { class: "filter", type: "search", "aria-label": "Filter mounts",
-			placeholder: "Filter mounts", value: filter, oninput: (event) => (filter = event.target.value) }),
-		mounts.some(matches)
-			? Table({ label: title, columns, rows: mounts.filter(matches), key: (mount) => mount.path })
-			: Empty({ icon: "search", title: filter ? "No mount matches the filter" : "Your token has access to none" }));
+	return () =>
+		Page(
+			{ title, actions, requests },
+			mounts.length > FILTER_FROM &&
+				h("input", {
+					class: "filter",
+					type: "search",
+					"aria-label": "Filter mounts",
+					placeholder: "Filter mounts",
+					value: filter,
+					oninput: (event) => (filter = event.target.value),
+				}),
+			mounts.some(matches)
+				? Table({ label: title, columns, rows: mounts.filter(matches), key: (mount) => mount.path })
+				: Empty({ icon: "search", title: filter ? "No mount matches the filter" : "Your token has access to none" }),
+		);
 }

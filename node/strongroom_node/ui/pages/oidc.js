@@ -12,7 +12,12 @@ const CHANNEL = "strongroom-oidc";
 const LOGIN_TIMEOUT_MS = 600_000; // the lifetime of the server's state
 const OTHER_TAB_WAIT_MS = 500;
 // The server returns these only after it has validated redirect_uri. Redirecting on others would be an open redirect.
-const REDIRECTED_ERRORS = ["access_denied", "unsupported_response_type", "request_not_supported", "request_uri_not_supported"];
+const REDIRECTED_ERRORS = [
+	"access_denied",
+	"unsupported_response_type",
+	"request_not_supported",
+	"request_uri_not_supported",
+];
 
 const readQuery = () => Object.fromEntries(new URLSearchParams(location.search));
 const isWebURL = (url) => /^https?:/.test(url);
@@ -21,7 +26,8 @@ function awaitCallback(state, signal) {
 	const channel = new BroadcastChannel(CHANNEL);
 	return new Promise((resolve, reject) => {
 		channel.onmessage = ({ data }) => data.state === state && resolve(data);
-		AbortSignal.any([signal, AbortSignal.timeout(LOGIN_TIMEOUT_MS)]).onabort = () => reject(new Error("The login was not completed."));
+		AbortSignal.any([signal, AbortSignal.timeout(LOGIN_TIMEOUT_MS)]).onabort = () =>
+			reject(new Error("The login was not completed."));
 	}).finally(() => channel.close());
 }
 
@@ -29,17 +35,30 @@ function awaitCallback(state, signal) {
 export async function logInWithOIDC(popup, mount, role, signal) {
 	if (!popup) throw new Error("The browser blocked the login window. Allow popups for this site.");
 	try {
-		const nonce = Array.from(crypto.getRandomValues(new Uint8Array(20)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+		const nonce = Array.from(crypto.getRandomValues(new Uint8Array(20)), (byte) =>
+			byte.toString(16).padStart(2, "0"),
+		).join("");
 		const redirect = `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
 		const body = { role, redirect_uri: redirect, client_nonce: nonce };
 		const url = (await send({ method: "POST", path: `auth/${mount}/oidc/auth_url`, body, token: "" })).data.auth_url;
 		if (!isWebURL(url)) throw new Error(`The role does not exist, or its allowed_redirect_uris lacks ${redirect}`);
-		if (url.includes("response_mode=form_post")) throw new Error("The web UI cannot use a role with oidc_response_mode=form_post.");
+		if (url.includes("response_mode=form_post"))
+			throw new Error("The web UI cannot use a role with oidc_response_mode=form_post.");
 		popup.opener = null; // or the provider could navigate this tab
 		popup.location = url;
-		const { state, code, error, error_description } = await awaitCallback(new URL(url).searchParams.get("state"), signal);
+		const { state, code, error, error_description } = await awaitCallback(
+			new URL(url).searchParams.get("state"),
+			signal,
+		);
 		if (error) throw new Error(`The provider rejected the login: ${error_description ?? error}`);
-		return (await send({ method: "GET", path: `auth/${mount}/oidc/callback`, query: { state, code, client_nonce: nonce }, token: "" })).auth;
+		return (
+			await send({
+				method: "GET",
+				path: `auth/${mount}/oidc/callback`,
+				query: { state, code, client_nonce: nonce },
+				token: "",
+			})
+		).auth;
 	} finally {
 		popup.close();
 	}
@@ -50,12 +69,17 @@ export function openCallback() {
 	new BroadcastChannel(CHANNEL).postMessage(readQuery());
 	history.replaceState(null, "", location.pathname);
 	close();
-	return () => Standalone("Almost done", h("p", null, "You can close this window. The login continues in the tab where you started it."));
+	return () =>
+		Standalone(
+			"Almost done",
+			h("p", null, "You can close this window. The login continues in the tab where you started it."),
+		);
 }
 
 function redirect(query, parameters) {
 	const url = new URL(query.redirect_uri);
-	for (const [name, value] of Object.entries({ ...parameters, state: query.state })) if (value) url.searchParams.set(name, value);
+	for (const [name, value] of Object.entries({ ...parameters, state: query.state }))
+		if (value) url.searchParams.set(name, value);
 	location.replace(url);
 	return () => Standalone("Logged in", h("p", null, "Returning to the application…"));
 }
@@ -79,14 +103,22 @@ export async function openAuthorize(provider, namespace, signal) {
 		const { prompt, ...body } = query;
 		// The server then accepts only a token that was created after this page opened.
 		if (prompts.includes("login")) body.max_age = String(Math.ceil((Date.now() - openedAt) / 1000) + 1);
-		const { code } = await send({ method: "POST", path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`, body, namespace });
+		const { code } = await send({
+			method: "POST",
+			path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`,
+			body,
+			namespace,
+		});
 		return redirect(query, { code });
 	} catch (failure) {
 		const { error, error_description } = failure.body ?? {};
 		if (error === "max_age_violation") {
-			return prompts.includes("none") ? redirect(query, { error: "login_required" }) : openLogin("The application requires a new login.");
+			return prompts.includes("none")
+				? redirect(query, { error: "login_required" })
+				: openLogin("The application requires a new login.");
 		}
 		if (REDIRECTED_ERRORS.includes(error)) return redirect(query, { error, error_description });
-		return () => Standalone("Login failed", Notice("danger", failure.message), Button({ href: "/ui/" }, "Open Strongroom"));
+		return () =>
+			Standalone("Login failed", Notice("danger", failure.message), Button({ href: "/ui/" }, "Open Strongroom"));
 	}
 }

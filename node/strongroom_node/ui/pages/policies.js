@@ -30,18 +30,24 @@ async function openList({ signal }) {
 		loadCapabilities([`${BASE}new`]),
 		openNameList({ path: BASE, signal, icon: "shield", target: (name) => BASE + name }),
 	]);
-	const actions = can(`${BASE}new`, "update") && Button({ kind: "primary", icon: "plus", href: link(BASE, { view: "edit" }) }, "Create policy");
+	const actions =
+		can(`${BASE}new`, "update") &&
+		Button({ kind: "primary", icon: "plus", href: link(BASE, { view: "edit" }) }, "Create policy");
 	const requests = () => [{ label: "List", method: "LIST", path: BASE, cli: ["policy", "list"] }];
-	return () => Page({ title: "Policies", summary: "A token may do only what its policies grant.", actions, requests }, names());
+	return () =>
+		Page({ title: "Policies", summary: "A token may do only what its policies grant.", actions, requests }, names());
 }
 
 async function openPolicy(name) {
 	const path = BASE + name;
 	const [can, text] = await Promise.all([loadCapabilities([path]), readText(name)]);
-	const Edit = (label) => name !== "root" && can(path, "update") &&
+	const Edit = (label) =>
+		name !== "root" &&
+		can(path, "update") &&
 		Button({ kind: "primary", icon: "edit", href: link(path, { view: "edit" }) }, label);
 	const actions = text !== null && [
-		!["root", "default"].includes(name) && can(path, "delete") &&
+		!["root", "default"].includes(name) &&
+			can(path, "delete") &&
 			Button({ kind: "danger", icon: "trash", onclick: () => confirmDeletion(name, can(path, "update")) }, "Delete"),
 		Edit("Edit"),
 	];
@@ -49,18 +55,34 @@ async function openPolicy(name) {
 		{ label: "Read", method: "GET", path, cli: ["policy", "read", name] },
 		{ label: "Delete", method: "DELETE", path, cli: ["policy", "delete", name] },
 	];
-	return () => Page({ title: name, crumbs: buildCrumbs(name), actions, requests },
-		text === null && Empty({ icon: "shield", title: "No such policy", action: Edit("Create") }),
-		name === "root" && Notice("info", "The root policy allows everything, and cannot be changed."),
-		text && Source(text),
-		text && isAvailable("denied") && h("p", null, h("a", { href: link("sys/explain") }, "Check whether a request is allowed")));
+	return () =>
+		Page(
+			{ title: name, crumbs: buildCrumbs(name), actions, requests },
+			text === null && Empty({ icon: "shield", title: "No such policy", action: Edit("Create") }),
+			name === "root" && Notice("info", "The root policy allows everything, and cannot be changed."),
+			text && Source(text),
+			text &&
+				isAvailable("denied") &&
+				h("p", null, h("a", { href: link("sys/explain") }, "Check whether a request is allowed")),
+		);
 }
 
 function Source(text) {
-	const highlight = (part, index) => index % 2 ? h("span", { class: part.startsWith('"') ? "string" : "muted" }, part) : part;
-	return h("div", { class: "code" },
-		h("pre", { class: "source" }, text.trimEnd().split("\n").map((line) => h("span", null, line.split(TOKENS).map(highlight), "\n"))),
-		Button({ kind: "quiet", icon: "copy", label: "Copy policy", onclick: () => copyText(text, "the policy") }));
+	const highlight = (part, index) =>
+		index % 2 ? h("span", { class: part.startsWith('"') ? "string" : "muted" }, part) : part;
+	return h(
+		"div",
+		{ class: "code" },
+		h(
+			"pre",
+			{ class: "source" },
+			text
+				.trimEnd()
+				.split("\n")
+				.map((line) => h("span", null, line.split(TOKENS).map(highlight), "\n")),
+		),
+		Button({ kind: "quiet", icon: "copy", label: "Copy policy", onclick: () => copyText(text, "the policy") }),
+	);
 }
 
 async function confirmDeletion(name, isReversible) {
@@ -68,11 +90,19 @@ async function confirmDeletion(name, isReversible) {
 		const before = await readText(name);
 		await remove(BASE + name);
 		if (!isReversible) return announce(`Deleted policy ${name}.`);
-		await offerRevert({ name, path: BASE + name, text: `Deleted policy ${name}.`, effect: "Undo writes it again.", read: () => readText(name),
-			revert: () => write(BASE + name, { policy: before }), afterUndo: () => navigate(BASE + name) });
+		await offerRevert({
+			name,
+			path: BASE + name,
+			text: `Deleted policy ${name}.`,
+			effect: "Undo writes it again.",
+			read: () => readText(name),
+			revert: () => write(BASE + name, { policy: before }),
+			afterUndo: () => navigate(BASE + name),
+		});
 	}
 	const text = "Tokens with this policy immediately lose what it grants.";
-	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name: isReversible ? null : name, run })) navigate(BASE);
+	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name: isReversible ? null : name, run }))
+		navigate(BASE);
 }
 
 async function savePolicy(name, before, text) {
@@ -83,9 +113,18 @@ async function savePolicy(name, before, text) {
 	const { warnings } = await write(path, { policy: text });
 	const message = { name, path, text: [`Saved policy ${name}.`, ...(warnings ?? [])].join(" "), read: readCurrent };
 	if (before !== null) {
-		await offerRevert({ ...message, effect: "Undo restores the previous text.", revert: () => write(path, { policy: before }) });
+		await offerRevert({
+			...message,
+			effect: "Undo restores the previous text.",
+			revert: () => write(path, { policy: before }),
+		});
 	} else if (can(path, "read", "delete")) {
-		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(path), afterUndo: () => navigate(BASE) });
+		await offerRevert({
+			...message,
+			effect: "Undo deletes it.",
+			revert: () => remove(path),
+			afterUndo: () => navigate(BASE),
+		});
 	} else {
 		announce(message.text);
 	}
@@ -101,9 +140,16 @@ async function openEditor(page, existing) {
 		try {
 			// The diff is against the current text, so a concurrent change is never overwritten unseen.
 			const current = before === null ? null : await readText(name);
-			const text = [current !== before && Notice("warning", "The policy was changed while you edited it. This diff would revert that change."),
-				TextDiff(current ?? "", state.text)];
-			if (before !== null && !(await confirmAction({ title: "Review changes", text, action: "Save", kind: "primary", run() {} }))) return;
+			const text = [
+				current !== before &&
+					Notice("warning", "The policy was changed while you edited it. This diff would revert that change."),
+				TextDiff(current ?? "", state.text),
+			];
+			if (
+				before !== null &&
+				!(await confirmAction({ title: "Review changes", text, action: "Save", kind: "primary", run() {} }))
+			)
+				return;
 			before = current;
 			await savePolicy(name, before, state.text);
 			state.isSaved = true;
@@ -112,17 +158,47 @@ async function openEditor(page, existing) {
 			state.error = error;
 		}
 	}
-	const requests = () => [{ label: "Save", method: "POST", path: BASE + (state.name || "NAME"), body: { policy: state.text } }];
+	const requests = () => [
+		{ label: "Save", method: "POST", path: BASE + (state.name || "NAME"), body: { policy: state.text } },
+	];
 	const isNameError = () => !existing && /already exists|name/.test(state.error?.message ?? "");
 	const Message = () => state.error && [state.error.message, " ", WhyDenied(state.error)];
-	return () => Page({ title: before === null ? "Create policy" : `Edit ${existing}`, crumbs: buildCrumbs(existing), requests },
-		h("form", { class: "full", onsubmit: submit },
-			!existing && Field({ id: "name", label: "Name", class: "filter", required: true, value: state.name, oncreate: focus,
-				error: isNameError() && Message(), oninput: (event) => (state.name = event.target.value) }),
-			Field({ id: "policy", label: "Rules", tag: "textarea", class: "editor", required: true, placeholder: EXAMPLE, value: state.text,
-				oncreate: existing ? focus : null, error: !isNameError() && Message(), oninput: (event) => (state.text = event.target.value),
-				help: "HCL or JSON. Capabilities are create, read, update, patch, delete, list, sudo and deny. In a path, + matches one segment and a final * the rest." }),
-			h("div", { class: "actions" },
-				Button({ kind: "primary", type: "submit" }, before === null ? "Create" : "Review changes"),
-				Button({ href: link(BASE + existing) }, "Cancel"))));
+	return () =>
+		Page(
+			{ title: before === null ? "Create policy" : `Edit ${existing}`, crumbs: buildCrumbs(existing), requests },
+			h(
+				"form",
+				{ class: "full", onsubmit: submit },
+				!existing &&
+					Field({
+						id: "name",
+						label: "Name",
+						class: "filter",
+						required: true,
+						value: state.name,
+						oncreate: focus,
+						error: isNameError() && Message(),
+						oninput: (event) => (state.name = event.target.value),
+					}),
+				Field({
+					id: "policy",
+					label: "Rules",
+					tag: "textarea",
+					class: "editor",
+					required: true,
+					placeholder: EXAMPLE,
+					value: state.text,
+					oncreate: existing ? focus : null,
+					error: !isNameError() && Message(),
+					oninput: (event) => (state.text = event.target.value),
+					help: "HCL or JSON. Capabilities are create, read, update, patch, delete, list, sudo and deny. In a path, + matches one segment and a final * the rest.",
+				}),
+				h(
+					"div",
+					{ class: "actions" },
+					Button({ kind: "primary", type: "submit" }, before === null ? "Create" : "Review changes"),
+					Button({ href: link(BASE + existing) }, "Cancel"),
+				),
+			),
+		);
 }

@@ -13,68 +13,138 @@ import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";
 
 /** The paths of `sys/` that have generic pages. The others have a page of their own, or are no use in a browser. */
-export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
+export const SYSTEM_TOOLS =
+	/^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
 export const PAGES = [
 	{ id: "home", path: "", menu: { group: "", title: "Home", icon: "home" }, load: () => import("./home.js") },
-	{ id: "engines", path: "sys/mounts/", menu: { group: "Secrets", title: "All engines", icon: "menu" }, load: () => import("./mounts.js") },
-	{ id: "auth-methods", path: "sys/auth/", menu: { group: "Access", title: "Auth methods", icon: "key" }, load: () => import("./mounts.js") },
 	{
-		id: "enable", path: "sys/mounts", matches: (path) => path === "sys/auth", load: () => import("./mount_enable.js"),
+		id: "engines",
+		path: "sys/mounts/",
+		menu: { group: "Secrets", title: "All engines", icon: "menu" },
+		load: () => import("./mounts.js"),
+	},
+	{
+		id: "auth-methods",
+		path: "sys/auth/",
+		menu: { group: "Access", title: "Auth methods", icon: "key" },
+		load: () => import("./mounts.js"),
+	},
+	{
+		id: "enable",
+		path: "sys/mounts",
+		matches: (path) => path === "sys/auth",
+		load: () => import("./mount_enable.js"),
 		examples: ["sys/auth", "sys/mounts?type=pki"],
 	},
 	{
-		id: "mount-settings", matches: (path) => /^sys\/(mounts|auth)\/.+\/tune$/.test(path), load: () => import("./mount_settings.js"),
+		id: "mount-settings",
+		matches: (path) => /^sys\/(mounts|auth)\/.+\/tune$/.test(path),
+		load: () => import("./mount_settings.js"),
 		examples: ["sys/mounts/secret/tune"],
 	},
 	{
-		id: "policies", path: "sys/policies/acl/", matches: (path) => `${path}/`.startsWith("sys/policies/acl/"),
-		menu: { group: "Access", title: "Policies", icon: "shield" }, needs: ["sys/policies/acl/", "list"],
-		load: () => import("./policies.js"), examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
+		id: "policies",
+		path: "sys/policies/acl/",
+		matches: (path) => `${path}/`.startsWith("sys/policies/acl/"),
+		menu: { group: "Access", title: "Policies", icon: "shield" },
+		needs: ["sys/policies/acl/", "list"],
+		load: () => import("./policies.js"),
+		examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
 	},
 	{
-		id: "identity", path: "identity/", menu: { group: "Access", title: "Identity", icon: "user" },
-		needs: ["identity/entity/name/", "list"], load: () => import("./generic/index.js"),
-	},
-	{ id: "search", path: "sys/search", endpoint: "sys/search", load: () => import("./search.js"), examples: ["sys/search?text=db"] },
-	{
-		id: "denied", path: "sys/explain", endpoint: "sys/explain", menu: { group: "Access", title: "Explain access", icon: "help" },
-		load: () => import("./denied.js"), examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
+		id: "identity",
+		path: "identity/",
+		menu: { group: "Access", title: "Identity", icon: "user" },
+		needs: ["identity/entity/name/", "list"],
+		load: () => import("./generic/index.js"),
 	},
 	{
-		id: "cluster", path: "sys/ha-status", endpoint: "sys/ha-status", menu: { group: "Operations", title: "Cluster", icon: "cluster" }, needs: ["sys/ha-status", "read"],
-		load: () => import("./cluster/index.js"), widget: () => import("./cluster/monitor.js"),
+		id: "search",
+		path: "sys/search",
+		endpoint: "sys/search",
+		load: () => import("./search.js"),
+		examples: ["sys/search?text=db"],
 	},
 	{
-		id: "backups", path: "sys/storage/raft/snapshot-auto/", endpoint: "sys/storage/raft/snapshot", menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
-		needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"], load: () => import("./backups.js"),
+		id: "denied",
+		path: "sys/explain",
+		endpoint: "sys/explain",
+		menu: { group: "Access", title: "Explain access", icon: "help" },
+		load: () => import("./denied.js"),
+		examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
 	},
 	{
-		id: "leases", path: "sys/leases/owners/", matches: (path) => `${path}/`.startsWith("sys/leases/owners/"), endpoint: "sys/leases/owners/{owner}",
-		menu: { group: "Operations", title: "Leases", icon: "clock" }, needs: ["sys/leases/owners/", "list", "sudo"],
-		load: () => import("./leases.js"), examples: ["sys/leases/owners/unknown"],
+		id: "cluster",
+		path: "sys/ha-status",
+		endpoint: "sys/ha-status",
+		menu: { group: "Operations", title: "Cluster", icon: "cluster" },
+		needs: ["sys/ha-status", "read"],
+		load: () => import("./cluster/index.js"),
+		widget: () => import("./cluster/monitor.js"),
 	},
 	{
-		id: "certificates", path: "sys/certificates", when: () => catalog.searchablePKI.length > 0,
-		menu: { group: "Operations", title: "Certificates", icon: "certificate" }, load: () => import("./certificates.js"),
+		id: "backups",
+		path: "sys/storage/raft/snapshot-auto/",
+		endpoint: "sys/storage/raft/snapshot",
+		menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
+		needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"],
+		load: () => import("./backups.js"),
 	},
 	{
-		id: "audit", path: "sys/audit-find", endpoint: "sys/audit-find", menu: { group: "Operations", title: "Audit log", icon: "eye" },
-		needs: ["sys/audit-find", "update", "sudo"], secretTab: { title: "Audit", query: (path) => ({ path }) },
-		load: () => import("./audit.js"), examples: ["sys/audit-find?path=secret/team/db"],
+		id: "leases",
+		path: "sys/leases/owners/",
+		matches: (path) => `${path}/`.startsWith("sys/leases/owners/"),
+		endpoint: "sys/leases/owners/{owner}",
+		menu: { group: "Operations", title: "Leases", icon: "clock" },
+		needs: ["sys/leases/owners/", "list", "sudo"],
+		load: () => import("./leases.js"),
+		examples: ["sys/leases/owners/unknown"],
+	},
+	{
+		id: "certificates",
+		path: "sys/certificates",
+		when: () => catalog.searchablePKI.length > 0,
+		menu: { group: "Operations", title: "Certificates", icon: "certificate" },
+		load: () => import("./certificates.js"),
+	},
+	{
+		id: "audit",
+		path: "sys/audit-find",
+		endpoint: "sys/audit-find",
+		menu: { group: "Operations", title: "Audit log", icon: "eye" },
+		needs: ["sys/audit-find", "update", "sudo"],
+		secretTab: { title: "Audit", query: (path) => ({ path }) },
+		load: () => import("./audit.js"),
+		examples: ["sys/audit-find?path=secret/team/db"],
 	},
 	// Pages with a path of their own go above this line.
 	{
-		id: "tools", path: "sys/", matches: (path) => SYSTEM_TOOLS.test(path), when: () => Boolean(findMount("sys/")),
-		menu: { group: "Administration", title: "Tools", icon: "settings" }, load: () => import("./generic/index.js"),
+		id: "tools",
+		path: "sys/",
+		matches: (path) => SYSTEM_TOOLS.test(path),
+		when: () => Boolean(findMount("sys/")),
+		menu: { group: "Administration", title: "Tools", icon: "settings" },
+		load: () => import("./generic/index.js"),
 	},
 	{
-		id: "kv", matches: (_, mount) => ["kv", "generic", "cubbyhole"].includes(mount?.type), load: () => import("./kv/index.js"),
-		examples: ["secret/", "secret/team/db", "secret/team/db?view=edit", "secret/team/db?view=history",
-			"secret/team/db?view=metadata", "secret/team/?view=edit", "cubbyhole/"],
+		id: "kv",
+		matches: (_, mount) => ["kv", "generic", "cubbyhole"].includes(mount?.type),
+		load: () => import("./kv/index.js"),
+		examples: [
+			"secret/",
+			"secret/team/db",
+			"secret/team/db?view=edit",
+			"secret/team/db?view=history",
+			"secret/team/db?view=metadata",
+			"secret/team/?view=edit",
+			"cubbyhole/",
+		],
 	},
 	{
-		id: "generic", matches: (_, mount) => mount && mount.type !== "system", load: () => import("./generic/index.js"),
+		id: "generic",
+		matches: (_, mount) => mount && mount.type !== "system",
+		load: () => import("./generic/index.js"),
 		examples: ["pki/", "pki/roles/", "pki/issue/web", "transit/keys/orders", "auth/userpass/users/alice?view=edit"],
 	},
 ];
@@ -88,8 +158,10 @@ export const isAvailable = (id) => PAGES.some((page) => page.id === id && exists
 export const listPermitted = () => PAGES.filter((page) => exists(page) && (!page.needs || catalog.can(...page.needs)));
 
 /** Return the tabs that other pages add to a secret. */
-export const listSecretTabs = (path) => listPermitted().filter((page) => page.secretTab)
-	.map((page) => ({ text: page.secretTab.title, href: link(page.path, page.secretTab.query(path)) }));
+export const listSecretTabs = (path) =>
+	listPermitted()
+		.filter((page) => page.secretTab)
+		.map((page) => ({ text: page.secretTab.title, href: link(page.path, page.secretTab.query(path)) }));
 
 export function findPage(path) {
 	const mount = findMount(path);

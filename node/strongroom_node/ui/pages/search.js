@@ -12,18 +12,37 @@ import { link } from "../router.js";
 const PATH = "sys/search";
 const TYPING_DELAY_MS = 200;
 
-export const SecretResults = (rows) => Table({ label: "Results", rows, key: (row) => row.path, columns: [
-	{ title: "Secret", cell: (row) => h("a", { class: "entry", href: link(row.path) },
-		Icon("file"), h("code", null, row.path), row.deleted && Badge("", "Deleted")) },
-	{ title: "Version", cell: (row) => row.version ?? "–" },
-	{ title: "Updated", cell: (row) => (row.updated_time ? Time(row.updated_time) : "–") },
-] });
+export const SecretResults = (rows) =>
+	Table({
+		label: "Results",
+		rows,
+		key: (row) => row.path,
+		columns: [
+			{
+				title: "Secret",
+				cell: (row) =>
+					h(
+						"a",
+						{ class: "entry", href: link(row.path) },
+						Icon("file"),
+						h("code", null, row.path),
+						row.deleted && Badge("", "Deleted"),
+					),
+			},
+			{ title: "Version", cell: (row) => row.version ?? "–" },
+			{ title: "Updated", cell: (row) => (row.updated_time ? Time(row.updated_time) : "–") },
+		],
+	});
 
 /** Start a scan (see scan.js) for the secrets that match the fields of `sys/search`. */
-export const scanSecrets = (fields, signal) => startScan({ signal, async step(after) {
-	const { data } = await write(PATH, { ...fields, after }, signal);
-	return { items: data.results, next: data.next };
-} });
+export const scanSecrets = (fields, signal) =>
+	startScan({
+		signal,
+		async step(after) {
+			const { data } = await write(PATH, { ...fields, after }, signal);
+			return { items: data.results, next: data.next };
+		},
+	});
 
 export default async function openSearch(page) {
 	let typed = page.query.text ?? "";
@@ -45,14 +64,33 @@ export default async function openSearch(page) {
 		clearTimeout(timer);
 		timer = setTimeout(search, TYPING_DELAY_MS);
 	}
-	const requests = () => [{ label: "Search", method: "POST", path: PATH, body: { text: typed }, cli: ["kv", "find", typed] }];
-	const Nothing = () => Empty({ icon: "search", title: "No matches", text: "Only the folders that your token may list are searched." });
+	const requests = () => [
+		{ label: "Search", method: "POST", path: PATH, body: { text: typed }, cli: ["kv", "find", typed] },
+	];
+	const Nothing = () =>
+		Empty({ icon: "search", title: "No matches", text: "Only the folders that your token may list are searched." });
 	const describe = ({ items, next, isBusy }) =>
 		items.length ? `${next ? "At least " : ""}${pluralize(items.length, "secret")}` : isBusy && "Searching…";
 	await search();
-	return () => Page({ title: "Search", requests }, h("div", { class: "stack tight" },
-		h("form", { onsubmit: search }, Field({ id: "search-text", label: "Words in the path", value: typed, oninput, oncreate: focus })),
-		h("p", { class: "muted", "aria-live": "polite" }, shown && describe(shown)),
-		shown ? shown.view(SecretResults, Nothing)
-			: Empty({ icon: "search", title: "Find a secret by name", text: "The search covers all key/value mounts, and never reads values." })));
+	return () =>
+		Page(
+			{ title: "Search", requests },
+			h(
+				"div",
+				{ class: "stack tight" },
+				h(
+					"form",
+					{ onsubmit: search },
+					Field({ id: "search-text", label: "Words in the path", value: typed, oninput, oncreate: focus }),
+				),
+				h("p", { class: "muted", "aria-live": "polite" }, shown && describe(shown)),
+				shown
+					? shown.view(SecretResults, Nothing)
+					: Empty({
+							icon: "search",
+							title: "Find a secret by name",
+							text: "The search covers all key/value mounts, and never reads values.",
+						}),
+			),
+		);
 }

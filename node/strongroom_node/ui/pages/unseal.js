@@ -14,10 +14,13 @@ export default function openUnseal(page) {
 	const state = { share: "", error: "", message: null, isBusy: false, isOffline: false, refreshing: Promise.resolve() };
 	document.title = "Unseal · Strongroom";
 	page.every(POLL_INTERVAL_MS, () => refresh(state));
-	return () => Standalone(session.seal.initialized ? "Unseal this node" : "This node is not initialized",
-		h("p", { class: "muted" }, h("code", null, location.host)),
-		state.isOffline && Notice("danger", "The node is unreachable. Retrying…"),
-		Content(state, session.seal));
+	return () =>
+		Standalone(
+			session.seal.initialized ? "Unseal this node" : "This node is not initialized",
+			h("p", { class: "muted" }, h("code", null, location.host)),
+			state.isOffline && Notice("danger", "The node is unreachable. Retrying…"),
+			Content(state, session.seal),
+		);
 }
 
 // Requests run one after another, because a late response would look like a reset.
@@ -50,11 +53,20 @@ async function submit(state) {
 
 function Content(state, seal) {
 	if (seal.removed_from_cluster) {
-		return Notice("danger", "This node was removed from its cluster. It can rejoin only with an empty storage directory.");
+		return Notice(
+			"danger",
+			"This node was removed from its cluster. It can rejoin only with an empty storage directory.",
+		);
 	}
 	if (!seal.initialized) {
-		return [h("p", null, "To start a new cluster, run:"), CodeBlock("strongroom operator init", "command"),
-			Notice("warning", "Do not initialize a node that should join an existing cluster. Its log says why it has not joined yet.")];
+		return [
+			h("p", null, "To start a new cluster, run:"),
+			CodeBlock("strongroom operator init", "command"),
+			Notice(
+				"warning",
+				"Do not initialize a node that should join an existing cluster. Its log says why it has not joined yet.",
+			),
+		];
 	}
 	const outage = seal.seal_unavailable;
 	if (outage && !seal.migration) {
@@ -62,15 +74,36 @@ function Content(state, seal) {
 	}
 	return [
 		seal.migration && Notice("warning", "Unsealing migrates this cluster to the newly configured seal."),
-		h("div", { class: "stack tight", role: "status" },
-			h("div", { class: "steps" }, Array.from({ length: seal.t }, (_, index) => h("i", { class: index < seal.progress && "done" }))),
+		h(
+			"div",
+			{ class: "stack tight", role: "status" },
+			h(
+				"div",
+				{ class: "steps" },
+				Array.from({ length: seal.t }, (_, index) => h("i", { class: index < seal.progress && "done" })),
+			),
 			h("p", null, h("strong", null, `${seal.progress} of ${pluralize(seal.t, "share")}`), " entered"),
-			state.message && Notice(...state.message)),
-		h("form", { onsubmit: () => submit(state) },
-			Field({ id: "share", label: seal.recovery_seal ? "Recovery key share" : "Unseal key share", type: "password", required: true,
-				value: state.share, error: state.error, oncreate: focus, oninput: (event) => (state.share = event.target.value),
-				help: "Each node counts its own shares, so do not use a load balancer's address." }),
-			Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Submit share")),
-		CodeBlock(`strongroom operator unseal \\\n  -address=${location.origin}${seal.migration ? " -migrate" : ""}`, "command"),
+			state.message && Notice(...state.message),
+		),
+		h(
+			"form",
+			{ onsubmit: () => submit(state) },
+			Field({
+				id: "share",
+				label: seal.recovery_seal ? "Recovery key share" : "Unseal key share",
+				type: "password",
+				required: true,
+				value: state.share,
+				error: state.error,
+				oncreate: focus,
+				oninput: (event) => (state.share = event.target.value),
+				help: "Each node counts its own shares, so do not use a load balancer's address.",
+			}),
+			Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Submit share"),
+		),
+		CodeBlock(
+			`strongroom operator unseal \\\n  -address=${location.origin}${seal.migration ? " -migrate" : ""}`,
+			"command",
+		),
 	];
 }

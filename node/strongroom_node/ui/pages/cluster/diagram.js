@@ -16,10 +16,16 @@ export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
 function Sparkline(id, history) {
 	const samples = history.map(({ time, nodes }) => [time, nodes.find((node) => node.id === id)?.lag_entries ?? 0]);
 	const top = Math.max(SPARK.entriesMin, ...samples.map(([, lag]) => lag));
-	const points = samples.map(([time, lag]) =>
-		`${SPARK.width * (0.5 - (history.at(-1).time - time) / HISTORY_MS)},${(-SPARK.height * lag) / top}`);
-	return h("g", { transform: "translate(0 78)" },
-		h("path", { class: "axis", d: `M${-SPARK.width / 2} 0h${SPARK.width}` }), h("polyline", { points: [points[0], ...points].join(" ") }));
+	const points = samples.map(
+		([time, lag]) =>
+			`${SPARK.width * (0.5 - (history.at(-1).time - time) / HISTORY_MS)},${(-SPARK.height * lag) / top}`,
+	);
+	return h(
+		"g",
+		{ transform: "translate(0 78)" },
+		h("path", { class: "axis", d: `M${-SPARK.width / 2} 0h${SPARK.width}` }),
+		h("polyline", { points: [points[0], ...points].join(" ") }),
+	);
 }
 
 export function Diagram({ nodes, history, isStale }) {
@@ -33,17 +39,60 @@ export function Diagram({ nodes, history, isStale }) {
 		return node.active_node ? [0, 0] : [radius.x * Math.cos(angle), radius.y * Math.sin(angle)];
 	}
 	const classify = (node) => `${isStale ? "" : node.tone} ${node.status === "Unreachable" || isStale ? "dashed" : ""}`;
-	const Edge = (node, [x, y]) => h("g", { key: node.id, class: classify(node) },
-		h("path", { class: "edge", d: `M0 0L${x} ${y}` }),
-		!isStale && h("text", { x: x / 2, y: y / 2 - 8 },
-			node.status === "Unreachable" ? "offline" : width < 640 ? formatLag(node).replace(/.*, /, "") : formatLag(node)));
-	const Node = (node, [x, y]) => h("g", { key: node.id, style: { transform: `translate(${x}px, ${y}px)` },
-		class: `node ${classify(node)} ${node.active_node && !isStale ? "leader" : ""}` },
-	h("circle", { r: node.active_node ? 26 : 20 }), !isStale && h("path", { d: SYMBOLS[node.tone] }),
-	h("text", { y: 44, class: "name" }, node.id.length > NAME_CHARACTERS_MAX ? `…${node.id.slice(1 - NAME_CHARACTERS_MAX)}` : node.id),
-	h("text", { y: 60 }, isStale ? "" : node.role), !node.active_node && Sparkline(node.id, history));
+	const Edge = (node, [x, y]) =>
+		h(
+			"g",
+			{ key: node.id, class: classify(node) },
+			h("path", { class: "edge", d: `M0 0L${x} ${y}` }),
+			!isStale &&
+				h(
+					"text",
+					{ x: x / 2, y: y / 2 - 8 },
+					node.status === "Unreachable"
+						? "offline"
+						: width < 640
+							? formatLag(node).replace(/.*, /, "")
+							: formatLag(node),
+				),
+		);
+	const Node = (node, [x, y]) =>
+		h(
+			"g",
+			{
+				key: node.id,
+				style: { transform: `translate(${x}px, ${y}px)` },
+				class: `node ${classify(node)} ${node.active_node && !isStale ? "leader" : ""}`,
+			},
+			h("circle", { r: node.active_node ? 26 : 20 }),
+			!isStale && h("path", { d: SYMBOLS[node.tone] }),
+			h(
+				"text",
+				{ y: 44, class: "name" },
+				node.id.length > NAME_CHARACTERS_MAX ? `…${node.id.slice(1 - NAME_CHARACTERS_MAX)}` : node.id,
+			),
+			h("text", { y: 60 }, isStale ? "" : node.role),
+			!node.active_node && Sparkline(node.id, history),
+		);
 	const height = 2 * radius.y + 130;
-	return h("svg", { class: "diagram", width, height, viewBox: `${-width / 2} ${-radius.y - 40} ${width} ${height}`,
-		role: "img", "aria-label": "The nodes and their lag, which the table below also lists" },
-	h("g", null, standbys.map((node) => Edge(node, locate(node)))), h("g", null, nodes.map((node) => Node(node, locate(node)))));
+	return h(
+		"svg",
+		{
+			class: "diagram",
+			width,
+			height,
+			viewBox: `${-width / 2} ${-radius.y - 40} ${width} ${height}`,
+			role: "img",
+			"aria-label": "The nodes and their lag, which the table below also lists",
+		},
+		h(
+			"g",
+			null,
+			standbys.map((node) => Edge(node, locate(node))),
+		),
+		h(
+			"g",
+			null,
+			nodes.map((node) => Node(node, locate(node))),
+		),
+	);
 }

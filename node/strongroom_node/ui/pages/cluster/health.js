@@ -8,7 +8,8 @@ const LAG_SECONDS_MAX = 3; // above the 2 s between two measurements
 
 function assessNode(node, server, now) {
 	// A current disk status proves a recent echo, even if the browser's clock is wrong.
-	const isSilent = server ? server.node_status !== "alive" || parseFloat(server.last_contact) > SILENCE_MS_MAX
+	const isSilent = server
+		? server.node_status !== "alive" || parseFloat(server.last_contact) > SILENCE_MS_MAX
 		: !node.disk_status && !(now - new Date(node.last_echo ?? 0).getTime() < ECHO_AGE_MS_MAX);
 	if (isSilent && !node.active_node) return ["danger", "Unreachable"];
 	if (node.disk_status === "full") return ["danger", "Disk full"];
@@ -31,13 +32,24 @@ export function assessCluster({ members, autopilot, isRaft, now }) {
 		const id = node.node_id ?? node.api_address;
 		const server = autopilot?.servers[id];
 		const [tone, status] = assessNode(node, server, now);
-		const role = node.active_node ? "Leader" : !server ? "Standby" : server.status === "non-voter" ? "Non-voter" : "Voter";
+		const role = node.active_node
+			? "Leader"
+			: !server
+				? "Standby"
+				: server.status === "non-voter"
+					? "Non-voter"
+					: "Voter";
 		return { ...node, id, role, tone, status };
 	});
 	const tolerance = countTolerance(nodes, autopilot, isRaft);
 	const healthy = nodes.filter((node) => node.tone === "ok").length;
 	const total = pluralize(nodes.length, "node");
-	const margin = tolerance === null ? null : tolerance > 0 ? `${tolerance} of ${total} can fail` : "no node can fail without an outage";
+	const margin =
+		tolerance === null
+			? null
+			: tolerance > 0
+				? `${tolerance} of ${total} can fail`
+				: "no node can fail without an outage";
 	const count = `${healthy} of ${total} healthy`;
 	if (healthy === nodes.length) return { nodes, tone: "ok", title: "Healthy", detail: margin ?? count };
 	return { nodes, tone: "warning", title: "Degraded", detail: margin ? `${count}, ${margin}` : count };

@@ -20,7 +20,8 @@ let access = null; // the capabilities of the token that they were loaded for
 export const CLUSTERED_STORAGES = { raft: "Raft", postgresql: "PostgreSQL", mysql: "MySQL" };
 
 /** Return whether the storage supports several nodes, and with them snapshots and drills. */
-export const isClustered = async () => Object.hasOwn(CLUSTERED_STORAGES, (session.seal ?? await refreshSeal()).storage_type);
+export const isClustered = async () =>
+	Object.hasOwn(CLUSTERED_STORAGES, (session.seal ?? (await refreshSeal())).storage_type);
 
 async function load(signal) {
 	// Every node serves sys/leader by itself, also during an election.
@@ -28,8 +29,10 @@ async function load(signal) {
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
 	const [{ nodes }, autopilot, site] = await Promise.all([
-		read("sys/ha-status", {}, signal), isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null,
-		read("sys/replication/dr/status", {}, signal).catch(() => null)]);
+		read("sys/ha-status", {}, signal),
+		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null,
+		read("sys/replication/dr/status", {}, signal).catch(() => null),
+	]);
 	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site };
 }
 
@@ -40,19 +43,36 @@ async function update() {
 	const now = (cluster.polledAt = Date.now());
 	let error = /** @type {import("../../api.js").APIError | null} */ (null);
 	const health = await load(AbortSignal.timeout(TIMEOUT_MS)).catch((failure) => void (error = failure));
-	const [title, detail] = error?.status === 0 ? ["No connection", "the node that serves this page is unreachable"]
-		: error?.status < 500 ? ["Unknown", error.message]
-		: error ? ["No response", "the leader is not responding"] : ["No leader", "requests wait or fail until one is elected"];
+	const [title, detail] =
+		error?.status === 0
+			? ["No connection", "the node that serves this page is unreachable"]
+			: error?.status < 500
+				? ["Unknown", error.message]
+				: error
+					? ["No response", "the leader is not responding"]
+					: ["No leader", "requests wait or fail until one is elected"];
 	Object.assign(cluster, health ?? { tone: "danger", title, detail }, { error, isStale: !health });
 	if (!health) return;
-	cluster.history = [...cluster.history.filter(({ time }) => time > now - HISTORY_MS), { time: now, nodes: health.nodes }];
+	cluster.history = [
+		...cluster.history.filter(({ time }) => time > now - HISTORY_MS),
+		{ time: now, nodes: health.nodes },
+	];
 }
 
 /** Return the view of the top bar's health indicator. */
 export default async function openWidget(page) {
 	if (!(await isClustered().catch(() => false))) return () => null;
 	poll().then(redraw);
-	page.every(TIMEOUT_MS, () => Date.now() - cluster.polledAt >= (cluster.isStale ? TIMEOUT_MS : IDLE_INTERVAL_MS) && poll());
-	return () => cluster.title && h("a", { class: `badge health ${cluster.tone}`, href: link("sys/ha-status"), title: cluster.detail },
-		Icon(cluster.tone), h("span", { class: "wide" }, cluster.title));
+	page.every(
+		TIMEOUT_MS,
+		() => Date.now() - cluster.polledAt >= (cluster.isStale ? TIMEOUT_MS : IDLE_INTERVAL_MS) && poll(),
+	);
+	return () =>
+		cluster.title &&
+		h(
+			"a",
+			{ class: `badge health ${cluster.tone}`, href: link("sys/ha-status"), title: cluster.detail },
+			Icon(cluster.tone),
+			h("span", { class: "wide" }, cluster.title),
+		);
 }

@@ -28,7 +28,10 @@ export async function openAction(page) {
 	const open = endpoint.parameters.filter(({ name }) => !values[name]);
 	const header = { title: formatTitle(endpoint, mount.path), summary: endpoint.description, crumbs: buildCrumbs(page) };
 	if (endpoint.type === "list") {
-		const form = createForm({ fields: open, submit: (changes) => navigate(`${fillTemplate(path.replace(/\/$/, ""), changes)}/`) });
+		const form = createForm({
+			fields: open,
+			submit: (changes) => navigate(`${fillTemplate(path.replace(/\/$/, ""), changes)}/`),
+		});
 		return () => Page(header, form.view({ text: "List" }));
 	}
 	const can = await loadCapabilities([path]);
@@ -38,10 +41,17 @@ export async function openAction(page) {
 	const state = { response: null, count: 0 };
 	const operations = allowed.map((method) => createOperation(page, method, open, state));
 	const requests = () => operations.map((operation) => operation.describe());
-	return () => Page({ ...header, requests },
-		operations.map((operation, index) => operation.view(index)),
-		state.response && h("div", { key: state.count, oncreate: (element) => element.scrollIntoView({ block: "nearest" }) },
-			Section({ title: "Result" }, Result(state.response, endpoint.responseFields))));
+	return () =>
+		Page(
+			{ ...header, requests },
+			operations.map((operation, index) => operation.view(index)),
+			state.response &&
+				h(
+					"div",
+					{ key: state.count, oncreate: (element) => element.scrollIntoView({ block: "nearest" }) },
+					Section({ title: "Result" }, Result(state.response, endpoint.responseFields)),
+				),
+		);
 }
 
 function createOperation({ endpoint, values, mount }, method, open, state) {
@@ -49,14 +59,28 @@ function createOperation({ endpoint, values, mount }, method, open, state) {
 	const isIrreversible = method === "DELETE" || IRREVERSIBLE.test(endpoint.template.slice(mount.path.length));
 	const text = { GET: endpoint.hasSideEffects ? "Generate" : "Read", POST: "Submit", DELETE: "Delete" }[method];
 	function buildRequest(changes) {
-		const fields = Object.fromEntries(Object.entries(changes).filter(([key]) => !open.some(({ name }) => name === key)));
-		return { label: text, method, path: fillTemplate(endpoint.template, { ...changes, ...values }), sudo: endpoint.needsSudo,
-			secrets: listSecrets(inputs).filter((name) => name in fields), [method === "POST" ? "body" : "query"]: fields };
+		const fields = Object.fromEntries(
+			Object.entries(changes).filter(([key]) => !open.some(({ name }) => name === key)),
+		);
+		return {
+			label: text,
+			method,
+			path: fillTemplate(endpoint.template, { ...changes, ...values }),
+			sudo: endpoint.needsSudo,
+			secrets: listSecrets(inputs).filter((name) => name in fields),
+			[method === "POST" ? "body" : "query"]: fields,
+		};
 	}
 	async function submit(changes) {
 		const request = buildRequest(changes);
 		const title = `${formatTitle(endpoint, mount.path)}?`;
-		const confirmation = { title, text: `${endpoint.description} (${request.path})`, action: "Continue", name: request.path.split("/").at(-1), run() {} };
+		const confirmation = {
+			title,
+			text: `${endpoint.description} (${request.path})`,
+			action: "Continue",
+			name: request.path.split("/").at(-1),
+			run() {},
+		};
 		if (isIrreversible && !(await confirmAction(confirmation))) return;
 		state.response = null;
 		const response = await send({ ...request, isExact: true }); // an unwrapped secret has any numbers

@@ -9,7 +9,10 @@ import { link } from "../../router.js";
 
 /** Name an endpoint after the literal segments of its template that follow `base`. */
 export function formatTitle({ template, type }, base) {
-	const words = template.slice(template.startsWith(base) ? base.length : 0).replace(/\/?\{\w+\}/g, "").replace(/^\//, "");
+	const words = template
+		.slice(template.startsWith(base) ? base.length : 0)
+		.replace(/\/?\{\w+\}/g, "")
+		.replace(/^\//, "");
 	if (words === "config") return type === "list" ? "Connections" : "Configuration";
 	if (type === "list") return formatLabel(words.replace(/^config\//, "").replace(/\/(id|name)$/, " by $1"));
 	return formatLabel(words.replace(/^config\/(?!rotate)(.+)/, "$1 settings"));
@@ -41,14 +44,34 @@ export const formatTarget = (endpoint, path) => (endpoint.type === "list" ? `${p
 
 /** Return whether the token may do anything on an endpoint's page. */
 export function canOpen(can, endpoint, path) {
-	const offered = { list: endpoint.type === "list", read: endpoint.canRead, update: endpoint.canWrite,
-		delete: endpoint.canDelete && !endpoint.canWrite };
-	return Object.keys(offered).some((name) => offered[name] && isAllowed(can, endpoint, formatTarget(endpoint, path), name));
+	const offered = {
+		list: endpoint.type === "list",
+		read: endpoint.canRead,
+		update: endpoint.canWrite,
+		delete: endpoint.canDelete && !endpoint.canWrite,
+	};
+	return Object.keys(offered).some(
+		(name) => offered[name] && isAllowed(can, endpoint, formatTarget(endpoint, path), name),
+	);
 }
 
 export const listSecrets = (fields) => fields.filter((field) => field.isSecret).map((field) => field.name);
 
 /** Draw links to endpoints, from `{title, description, path}`. */
-export const EndpointLinks = (entries) => h("ul", { class: "cards" }, entries.map(({ title, description, path }) =>
-	h("li", null, h("a", { class: "card", href: link(path) },
-		h("div", null, h("strong", null, title), h("p", { class: "help" }, description)), Icon("next")))));
+export const EndpointLinks = (entries) =>
+	h(
+		"ul",
+		{ class: "cards" },
+		entries.map(({ title, description, path }) =>
+			h(
+				"li",
+				null,
+				h(
+					"a",
+					{ class: "card", href: link(path) },
+					h("div", null, h("strong", null, title), h("p", { class: "help" }, description)),
+					Icon("next"),
+				),
+			),
+		),
+	);

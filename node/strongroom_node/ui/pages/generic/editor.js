@@ -21,7 +21,12 @@ export async function openEditor(page) {
 	const isReadable = !open.length && isAllowed(await loadCapabilities([path]), endpoint, path, "read");
 	const data = isReadable ? await readRecord(endpoint, path) : null;
 	const target = data ? findEditor(endpoint, endpoints) : endpoint;
-	const edit = { ...page, target, before: pickWritable(data, target.fields), isNew: open.length > 0 || (isReadable && !data) };
+	const edit = {
+		...page,
+		target,
+		before: pickWritable(data, target.fields),
+		isNew: open.length > 0 || (isReadable && !data),
+	};
 	let result = null;
 	async function submit(changes) {
 		const request = buildRequest(edit, changes);
@@ -34,31 +39,49 @@ export async function openEditor(page) {
 		if (hasNews) result = { response, path: request.recordPath };
 		else if (!page.signal.aborted) navigate(request.recordPath);
 	}
-	const fields = [...open.map((field) => ({ ...field, of: null })), ...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name))];
+	const fields = [
+		...open.map((field) => ({ ...field, of: null })),
+		...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name)),
+	];
 	const form = createForm({ fields, values: edit.before ?? {}, submit });
 	page.guard(form.isDirty);
 	const noun = endpoint.list ? formatNoun(endpoint.list) : formatTitle(endpoint, mount.path);
 	const title = !endpoint.list ? noun : edit.isNew ? `Create ${noun}` : `Edit ${Object.values(values).at(-1)}`;
 	const back = open.length ? `${fillTemplate(endpoint.list.template, values)}/` : path;
 	const requests = () => [{ label: "Save", ...buildRequest(edit, form.readChanges()) }];
-	return () => Page({ title, crumbs: buildCrumbs(page), requests },
-		!edit.isNew && !isReadable && Notice("warning", "Your token may not read the current values. Saving may reset those that you leave empty."),
-		result
-			? Section({ title: "Saved", actions: Button({ kind: "primary", href: link(result.path) }, "Continue") },
-				Result(result.response, target.responseFields))
-			: form.view({ text: edit.isNew && endpoint.list ? "Create" : "Save" }, Button({ href: link(back) }, "Cancel")));
+	return () =>
+		Page(
+			{ title, crumbs: buildCrumbs(page), requests },
+			!edit.isNew &&
+				!isReadable &&
+				Notice("warning", "Your token may not read the current values. Saving may reset those that you leave empty."),
+			result
+				? Section(
+						{ title: "Saved", actions: Button({ kind: "primary", href: link(result.path) }, "Continue") },
+						Result(result.response, target.responseFields),
+					)
+				: form.view({ text: edit.isNew && endpoint.list ? "Create" : "Save" }, Button({ href: link(back) }, "Cancel")),
+		);
 }
 
 function buildRequest({ endpoint, target, values, before, isNew }, changes) {
 	const filled = { ...changes, ...values };
-	const changed = Object.fromEntries(Object.entries(changes).filter(([key]) => !endpoint.parameters.some(({ name }) => name === key)));
+	const changed = Object.fromEntries(
+		Object.entries(changes).filter(([key]) => !endpoint.parameters.some(({ name }) => name === key)),
+	);
 	// Some paths replace the whole record, so the unchanged values are sent too.
-	const unchanged = Object.entries(target === endpoint ? (before ?? {}) : {}).filter(([, value]) => endpoint.isSetting || !isEmpty(value));
+	const unchanged = Object.entries(target === endpoint ? (before ?? {}) : {}).filter(
+		([, value]) => endpoint.isSetting || !isEmpty(value),
+	);
 	return {
-		method: "POST", path: fillTemplate(target.template, filled), recordPath: fillTemplate(endpoint.template, filled),
-		body: { ...Object.fromEntries(unchanged), ...changed }, changed,
+		method: "POST",
+		path: fillTemplate(target.template, filled),
+		recordPath: fillTemplate(endpoint.template, filled),
+		body: { ...Object.fromEntries(unchanged), ...changed },
+		changed,
 		secrets: listSecrets(target.fields).filter((name) => name in changed),
-		sudo: target.needsSudo, capabilities: [isNew && target.needsCreate ? "create" : "update"],
+		sudo: target.needsSudo,
+		capabilities: [isNew && target.needsCreate ? "create" : "update"],
 	};
 }
 
@@ -68,17 +91,31 @@ async function save({ endpoint, target, before, isNew }, request) {
 	const can = await loadCapabilities([path]);
 	const isReadable = isAllowed(can, endpoint, path, "read");
 	const read = async () => pickWritable(await readRecord(endpoint, path), target.fields);
-	if (isReadable && (before || isNew)) await requireUnchanged(read, before, name).catch((error) => {
-		throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
-	});
+	if (isReadable && (before || isNew))
+		await requireUnchanged(read, before, name).catch((error) => {
+			throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
+		});
 	const response = await send(request);
 	const text = [`${isNew ? "Created" : "Saved"} ${name}.`, ...(response.warnings ?? [])].join(" ");
 	if (isReadable && isNew && endpoint.isSetting && endpoint.canDelete && isAllowed(can, endpoint, path, "delete")) {
 		const afterUndo = () => navigate(endpoint.list ? `${path.slice(0, path.lastIndexOf("/"))}/` : path);
 		await offerRevert({ name, path, text, effect: "Undo deletes it.", read, revert: () => remove(path), afterUndo });
 	} else if (before && !request.secrets.length) {
-		await offerRevert({ name, path, text, effect: "Undo restores the previous settings.", read, afterUndo: () => navigate(path),
-			revert: () => revert(request, target.fields.filter((field) => field.name in changed), before, read) });
+		await offerRevert({
+			name,
+			path,
+			text,
+			effect: "Undo restores the previous settings.",
+			read,
+			afterUndo: () => navigate(path),
+			revert: () =>
+				revert(
+					request,
+					target.fields.filter((field) => field.name in changed),
+					before,
+					read,
+				),
+		});
 	} else {
 		announce(text, response.warnings?.length ? "warning" : "ok");
 	}
@@ -86,7 +123,10 @@ async function save({ endpoint, target, before, isNew }, request) {
 }
 
 async function revert(request, fields, before, read) {
-	const previous = fields.map((field) => [field.name, before[field.name] ?? parseField(field, formatField(field, undefined))]);
+	const previous = fields.map((field) => [
+		field.name,
+		before[field.name] ?? parseField(field, formatField(field, undefined)),
+	]);
 	await send({ ...request, body: { ...request.body, ...Object.fromEntries(previous) } });
 	const restored = await read();
 	const stuck = fields.find(({ name }) => name in before && !isEqual(restored[name], before[name]));

@@ -12,14 +12,19 @@ import { openRecord } from "./record.js";
 
 export default async function openGeneric(page) {
 	const { mount, path, query } = page;
-	const endpoints = describeMount(await loadDocument(mount.path), mount.path)
-		.filter(({ template }) => mount.type !== "system" || SYSTEM_TOOLS.test(template));
+	const endpoints = describeMount(await loadDocument(mount.path), mount.path).filter(
+		({ template }) => mount.type !== "system" || SYSTEM_TOOLS.test(template),
+	);
 	if (`${path}/` === mount.path || path === mount.path) return openOverview({ ...page, endpoints });
 	const match = matchEndpoint(endpoints, path);
 	const context = { ...page, endpoints, ...match };
 	if (!match) {
 		const text = `The ${mount.type} mount at ${mount.path} has no such path.`;
-		return () => Page({ title: "Not found", crumbs: buildCrumbs(context) }, Empty({ icon: "search", title: "No such path", text }));
+		return () =>
+			Page(
+				{ title: "Not found", crumbs: buildCrumbs(context) },
+				Empty({ icon: "search", title: "No such path", text }),
+			);
 	}
 	const { type, canList, canWrite, parameters } = match.endpoint;
 	const isOpen = parameters.some(({ name }) => !match.values[name]);

@@ -11,7 +11,16 @@ import { fillTemplate, listRelated } from "../../openapi.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { offerRevert } from "../../undo.js";
-import { buildCrumbs, canOpen, EndpointLinks, formatNoun, formatTarget, formatTitle, isAllowed, listSecrets } from "./common.js";
+import {
+	buildCrumbs,
+	canOpen,
+	EndpointLinks,
+	formatNoun,
+	formatTarget,
+	formatTitle,
+	isAllowed,
+	listSecrets,
+} from "./common.js";
 
 const SHORTCUTS_MAX = 6;
 
@@ -28,10 +37,11 @@ export function pickWritable(data, fields) {
 }
 
 /** Read a record. Some engines report missing settings as an error instead of a 404. */
-export const readRecord = (endpoint, path) => read(path).catch((error) => {
-	if (endpoint.type === "settings" && error.status === 400) return null;
-	throw error;
-});
+export const readRecord = (endpoint, path) =>
+	read(path).catch((error) => {
+		if (endpoint.type === "settings" && error.status === 400) return null;
+		throw error;
+	});
 
 function describeRelated({ endpoint, endpoints, values, mount }) {
 	if (endpoint.type !== "item") return [];
@@ -41,7 +51,12 @@ function describeRelated({ endpoint, endpoints, values, mount }) {
 		const title = formatTitle(other, isBelow ? endpoint.template : mount.path);
 		const entry = { endpoint: other, title, description: other.description, path, isBelow };
 		if (!other.canList || other.type === "list") return entry;
-		const listing = { ...entry, endpoint: { ...other, type: "list", canWrite: false }, title: `${title}s`, description: "" };
+		const listing = {
+			...entry,
+			endpoint: { ...other, type: "list", canWrite: false },
+			title: `${title}s`,
+			description: "",
+		};
 		return [{ ...entry, title: `Create ${formatNoun(other)}` }, listing];
 	});
 }
@@ -52,12 +67,20 @@ export async function openRecord(page) {
 	const editor = findEditor(endpoint, endpoints);
 	const editPath = fillTemplate(editor.template, values);
 	const related = describeRelated(page).filter((entry) => entry.endpoint !== editor);
-	const can = await loadCapabilities([path, editPath, ...related.map((entry) => formatTarget(entry.endpoint, entry.path))]);
-	const links = related.filter((entry) => canOpen(can, entry.endpoint, entry.path))
+	const can = await loadCapabilities([
+		path,
+		editPath,
+		...related.map((entry) => formatTarget(entry.endpoint, entry.path)),
+	]);
+	const links = related
+		.filter((entry) => canOpen(can, entry.endpoint, entry.path))
 		.map((entry) => ({ ...entry, path: formatTarget(entry.endpoint, entry.path) }));
 	// What the item is used for goes above its values, and its maintenance below them.
 	const ready = links.filter((entry) => !entry.path.includes("{"));
-	const shortcuts = (ready.some(({ isBelow }) => !isBelow) ? ready.filter(({ isBelow }) => !isBelow) : ready).slice(0, SHORTCUTS_MAX);
+	const shortcuts = (ready.some(({ isBelow }) => !isBelow) ? ready.filter(({ isBelow }) => !isBelow) : ready).slice(
+		0,
+		SHORTCUTS_MAX,
+	);
 	const others = links.filter((entry) => !shortcuts.includes(entry));
 	const canEdit = editor.canWrite && isAllowed(can, editor, editPath, "update");
 	const canDelete = endpoint.canDelete && isAllowed(can, endpoint, path, "delete");
@@ -68,27 +91,61 @@ export async function openRecord(page) {
 	const name = isItem ? values[endpoint.parameters.at(-1).name] : formatTitle(endpoint, mount.path);
 	const Edit = (text) => Button({ kind: "primary", icon: "edit", href: link(path, { view: "edit" }) }, text);
 	const actions = data && [
-		canDelete && Button({ kind: "danger", icon: "trash", onclick: () => confirmDeletion(page, { path, name, data, canCreate, related }) }, "Delete"),
+		canDelete &&
+			Button(
+				{
+					kind: "danger",
+					icon: "trash",
+					onclick: () => confirmDeletion(page, { path, name, data, canCreate, related }),
+				},
+				"Delete",
+			),
 		canEdit && Edit("Edit"),
 	];
 	const sudo = endpoint.needsSudo;
-	const requests = () => [{ label: "Read", method: "GET", path, sudo }, endpoint.canDelete && { label: "Delete", method: "DELETE", path, sudo }];
+	const requests = () => [
+		{ label: "Read", method: "GET", path, sudo },
+		endpoint.canDelete && { label: "Delete", method: "DELETE", path, sudo },
+	];
 	const title = (isItem && (data?.issuer_name || data?.key_name || data?.name)) || name;
-	return () => Page({ title, summary: isItem ? null : endpoint.description, crumbs: buildCrumbs(page), actions, requests },
-		data && shortcuts.length > 0 && h("div", { class: "actions" },
-			shortcuts.map((entry) => Button({ href: link(entry.path), title: entry.description }, entry.title))),
-		isHidden && Notice("info", "Your token may not read this path."),
-		!isEmpty(data) && Record(data, [...endpoint.responseFields, ...editor.fields]),
-		!data && Empty({ icon: mount.icon, title: isItem ? `No such ${formatNoun(endpoint.list)}` : "Not configured yet",
-			action: canCreate && Edit(isItem ? "Create" : "Configure") }),
-		data && others.length > 0 && Section({ title: "More operations" }, EndpointLinks(others)));
+	return () =>
+		Page(
+			{ title, summary: isItem ? null : endpoint.description, crumbs: buildCrumbs(page), actions, requests },
+			data &&
+				shortcuts.length > 0 &&
+				h(
+					"div",
+					{ class: "actions" },
+					shortcuts.map((entry) => Button({ href: link(entry.path), title: entry.description }, entry.title)),
+				),
+			isHidden && Notice("info", "Your token may not read this path."),
+			!isEmpty(data) && Record(data, [...endpoint.responseFields, ...editor.fields]),
+			!data &&
+				Empty({
+					icon: mount.icon,
+					title: isItem ? `No such ${formatNoun(endpoint.list)}` : "Not configured yet",
+					action: canCreate && Edit(isItem ? "Create" : "Configure"),
+				}),
+			data && others.length > 0 && Section({ title: "More operations" }, EndpointLinks(others)),
+		);
 }
 
 // Writing a record back restores it only if the response has all of it: no secret, generated value or dependent record.
 function isRestorable(endpoint, data, related) {
-	const inputs = [...endpoint.fields, ...endpoint.parameters, ...endpoint.responseFields.filter((field) => field.deprecated)];
-	return endpoint.isSetting && !isEmpty(data) && !listSecrets(endpoint.responseFields).length && !related.some(({ isBelow }) => isBelow) &&
-		Object.entries(data).every(([key, value]) => key === "name" || !value || isEmpty(value) || inputs.some(({ name }) => name === key));
+	const inputs = [
+		...endpoint.fields,
+		...endpoint.parameters,
+		...endpoint.responseFields.filter((field) => field.deprecated),
+	];
+	return (
+		endpoint.isSetting &&
+		!isEmpty(data) &&
+		!listSecrets(endpoint.responseFields).length &&
+		!related.some(({ isBelow }) => isBelow) &&
+		Object.entries(data).every(
+			([key, value]) => key === "name" || !value || isEmpty(value) || inputs.some(({ name }) => name === key),
+		)
+	);
 }
 
 async function confirmDeletion({ endpoint, values, mount }, { path, name, data, canCreate, related }) {
@@ -99,10 +156,19 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
 		const readValues = async () => pickWritable(await readRecord(endpoint, path), endpoint.fields);
 		const before = await readValues();
 		await remove(path);
-		await offerRevert({ name, path, text: `Deleted ${name}.`, effect: "Undo creates it again with the same settings.",
-			read: readValues, revert: () => write(path, before), afterUndo: () => navigate(path) });
+		await offerRevert({
+			name,
+			path,
+			text: `Deleted ${name}.`,
+			effect: "Undo creates it again with the same settings.",
+			read: readValues,
+			revert: () => write(path, before),
+			afterUndo: () => navigate(path),
+		});
 	}
-	const text = isReversible ? "You can undo this afterwards." : `${path} will be deleted, with everything that depends on it.`;
+	const text = isReversible
+		? "You can undo this afterwards."
+		: `${path} will be deleted, with everything that depends on it.`;
 	const typed = isReversible ? null : path.split("/").at(-1);
 	if (await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name: typed, run })) navigate(parent);
 }

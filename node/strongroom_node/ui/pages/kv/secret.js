@@ -13,17 +13,36 @@ import { h } from "../../render.js";
 import { link, navigate, reload } from "../../router.js";
 import { listSecretTabs } from "../registry.js";
 import {
-	buildDelete, buildRead, buildWrite, canUndoDeletion, deleteSecret, describeState, loadPermissions, readSecret, saveSecret, undeleteVersion,
+	buildDelete,
+	buildRead,
+	buildWrite,
+	canUndoDeletion,
+	deleteSecret,
+	describeState,
+	loadPermissions,
+	readSecret,
+	saveSecret,
+	undeleteVersion,
 } from "./store.js";
 
 /** Return the title, breadcrumbs and tabs that all views of a secret share. */
 export function describeHeader(secret, may, current) {
-	const views = may.readMetadata ? [["Secret", undefined], ["History", "history"], ["Metadata", "metadata"]] : [["Secret", undefined]];
+	const views = may.readMetadata
+		? [
+				["Secret", undefined],
+				["History", "history"],
+				["Metadata", "metadata"],
+			]
+		: [["Secret", undefined]];
 	const tabs = [
 		...views.map(([text, view]) => ({ text, href: link(secret.path, { view }), isCurrent: view === current })),
 		...listSecretTabs(secret.path),
 	];
-	return { title: secret.name.split("/").at(-1), crumbs: splitCrumbs(secret.mount.path, secret.path), tabs: tabs.length > 1 && tabs };
+	return {
+		title: secret.name.split("/").at(-1),
+		crumbs: splitCrumbs(secret.mount.path, secret.path),
+		tabs: tabs.length > 1 && tabs,
+	};
 }
 
 export async function openSecret({ query }, secret) {
@@ -35,19 +54,37 @@ export async function openSecret({ query }, secret) {
 	const version = shown?.metadata?.version;
 	const isLatest = !query.version || version === metadata?.current_version;
 	const Edit = (text) => Button({ kind: "primary", icon: "edit", href: link(secret.path, { view: "edit" }) }, text);
-	const canDelete = shown?.data !== null && shown !== null && ((may.delete && isLatest) || (may.deleteVersion && version));
+	const canDelete =
+		shown?.data !== null && shown !== null && ((may.delete && isLatest) || (may.deleteVersion && version));
 	const actions = [
-		canDelete && Button({ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version)) }, "Delete"),
+		canDelete &&
+			Button(
+				{ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version)) },
+				"Delete",
+			),
 		shown !== null && may.update && isLatest && Edit(shown?.data ? "Edit" : "Write new version"),
-		shown?.data && may.update && !isLatest &&
-			Button({ kind: "primary", icon: "undo", onclick: reportErrors(() => confirmRestore(secret, may, version)) }, "Restore"),
+		shown?.data &&
+			may.update &&
+			!isLatest &&
+			Button(
+				{ kind: "primary", icon: "undo", onclick: reportErrors(() => confirmRestore(secret, may, version)) },
+				"Restore",
+			),
 	];
-	const requests = () => [buildRead(secret, query.version), shown?.data && isLatest && buildWrite(secret, shown.data, version), buildDelete(secret)];
-	const badge = version && Badge(isLatest ? "" : "warning", isLatest ? `Version ${version}` : `Older version ${version}`);
+	const requests = () => [
+		buildRead(secret, query.version),
+		shown?.data && isLatest && buildWrite(secret, shown.data, version),
+		buildDelete(secret),
+	];
+	const badge =
+		version && Badge(isLatest ? "" : "warning", isLatest ? `Version ${version}` : `Older version ${version}`);
 	function Content() {
 		if (shown === undefined) return Failure({ status: 403, request: buildRead(secret) });
 		if (shown === null) {
-			const action = [may.create && !query.version && Edit("Create"), h("a", { href: link(`${secret.path}/`) }, "Open the folder of this name")];
+			const action = [
+				may.create && !query.version && Edit("Create"),
+				h("a", { href: link(`${secret.path}/`) }, "Open the folder of this name"),
+			];
 			return Empty({ icon: "search", title: query.version ? "No such version" : "No secret at this path", action });
 		}
 		return shown.data ? Values(shown) : Removed(secret, may, shown.metadata);
@@ -58,21 +95,43 @@ export async function openSecret({ query }, secret) {
 function Values({ data, metadata }) {
 	const entries = Object.entries(data);
 	const labels = Object.entries(metadata?.custom_metadata ?? {});
-	return h("div", { class: "stack tight" },
+	return h(
+		"div",
+		{ class: "stack tight" },
 		metadata?.deletion_time && Notice("warning", "This version will be deleted ", Time(metadata.deletion_time), "."),
-		h("div", { class: "title" },
-			h("p", { class: "muted" }, pluralize(entries.length, "key"), metadata && [", written ", Time(metadata.created_time)]),
-			Button({ kind: "quiet", icon: "copy", onclick: () => copyText(JSON.stringify(data, null, 2), "the secret as JSON") }, "Copy JSON")),
+		h(
+			"div",
+			{ class: "title" },
+			h(
+				"p",
+				{ class: "muted" },
+				pluralize(entries.length, "key"),
+				metadata && [", written ", Time(metadata.created_time)],
+			),
+			Button(
+				{ kind: "quiet", icon: "copy", onclick: () => copyText(JSON.stringify(data, null, 2), "the secret as JSON") },
+				"Copy JSON",
+			),
+		),
 		entries.length > 0 && Properties(entries.map(([key, value]) => [h("code", null, key), SecretValue(key, value)])),
-		labels.length > 0 && h("div", { class: "row" }, labels.map(([key, value]) => Badge("", `${key}: ${value}`))));
+		labels.length > 0 &&
+			h(
+				"div",
+				{ class: "row" },
+				labels.map(([key, value]) => Badge("", `${key}: ${value}`)),
+			),
+	);
 }
 
 function Removed(secret, may, metadata) {
 	const state = describeState(metadata);
 	const onclick = reportErrors(() => undeleteVersion(secret, may, metadata.version).then(reload));
-	return Empty({ icon: "trash", title: `Version ${metadata.version} is ${metadata.destroyed ? "destroyed" : "deleted"}`,
+	return Empty({
+		icon: "trash",
+		title: `Version ${metadata.version} is ${metadata.destroyed ? "destroyed" : "deleted"}`,
 		text: state === "destroyed" ? "Its data is gone permanently." : "Its data can still be recovered.",
-		action: state !== "destroyed" && may.undelete && Button({ icon: "undo", onclick }, "Undelete") });
+		action: state !== "destroyed" && may.undelete && Button({ icon: "undo", onclick }, "Undelete"),
+	});
 }
 
 async function requestDeletion(secret, may, version) {
@@ -94,7 +153,11 @@ export async function confirmRestore(secret, may, version) {
 	const [old, current] = await Promise.all([readSecret(secret, version), readSecret(secret)]);
 	if (!old?.data) throw new Error(`Version ${version} is no longer readable.`);
 	const cas = current.metadata.version;
-	const text = () => [h("p", null, `The data of version ${version} becomes version ${cas + 1}.`), SecretDiff(current.data ?? {}, old.data)];
+	const text = () => [
+		h("p", null, `The data of version ${version} becomes version ${cas + 1}.`),
+		SecretDiff(current.data ?? {}, old.data),
+	];
 	const run = () => saveSecret(secret, may, current, old.data, cas);
-	if (await confirmAction({ title: `Restore version ${version}?`, text, action: "Restore", kind: "primary", run })) navigate(secret.path);
+	if (await confirmAction({ title: `Restore version ${version}?`, text, action: "Restore", kind: "primary", run }))
+		navigate(secret.path);
 }

@@ -18,7 +18,9 @@ import { loadPermissions } from "./store.js";
 // Return `{view, requests}` for the settings at `path`, or null if there are none.
 async function openSettings(page, { template, path, name, canUpdate }) {
 	const { mount } = page;
-	const { fields } = describeMount(await loadDocument(mount.path), mount.path).find((each) => each.template === mount.path + template);
+	const { fields } = describeMount(await loadDocument(mount.path), mount.path).find(
+		(each) => each.template === mount.path + template,
+	);
 	async function readValues() {
 		const data = await read(path);
 		return data && Object.fromEntries(fields.map((field) => [field.name, data[field.name] ?? {}]));
@@ -27,39 +29,77 @@ async function openSettings(page, { template, path, name, canUpdate }) {
 	async function submit(changes) {
 		await requireUnchanged(readValues, values, name);
 		await write(path, changes);
-		await offerRevert({ name, path: page.path, view: page.query.view, text: `Saved ${name}.`,
-			effect: "Undo restores the previous settings.", read: readValues, revert: () => write(path, values) });
+		await offerRevert({
+			name,
+			path: page.path,
+			view: page.query.view,
+			text: `Saved ${name}.`,
+			effect: "Undo restores the previous settings.",
+			read: readValues,
+			revert: () => write(path, values),
+		});
 		reload();
 	}
 	const form = values && canUpdate && createForm({ fields, values, submit });
 	if (form) page.guard(form.isDirty);
-	return values && {
-		view: () => (form ? form.view({ text: "Save" }) : Record(values, fields)),
-		requests: () => [{ label: "Read", method: "GET", path }, form && { label: "Save", method: "POST", path, body: form.readChanges() }],
-	};
+	return (
+		values && {
+			view: () => (form ? form.view({ text: "Save" }) : Record(values, fields)),
+			requests: () => [
+				{ label: "Read", method: "GET", path },
+				form && { label: "Save", method: "POST", path, body: form.readChanges() },
+			],
+		}
+	);
 }
 
 export async function openConfig(page, { mount }) {
 	const path = `${mount.path}config`;
 	const canUpdate = (await loadCapabilities([path]))(path, "update");
-	const { view, requests } = await openSettings(page, { template: "config", path, name: "the version settings", canUpdate });
+	const { view, requests } = await openSettings(page, {
+		template: "config",
+		path,
+		name: "the version settings",
+		canUpdate,
+	});
 	const summary = "The defaults for all secrets of this mount.";
 	return () => Page({ title: "Version settings", summary, crumbs: [[mount.path, mount.path]], requests }, view());
 }
 
 export async function openMetadata(page, secret) {
 	const may = await loadPermissions(secret);
-	const settings = await openSettings(page,
-		{ template: "metadata/{path}", path: secret.api.metadata, name: `the metadata of ${secret.name}`, canUpdate: may.updateMetadata });
+	const settings = await openSettings(page, {
+		template: "metadata/{path}",
+		path: secret.api.metadata,
+		name: `the metadata of ${secret.name}`,
+		canUpdate: may.updateMetadata,
+	});
 	const text = "All versions and the metadata are erased.";
 	async function onclick() {
 		const name = secret.name.split("/").at(-1);
-		if (!(await confirmAction({ title: `Delete ${secret.name} permanently?`, text, action: "Delete", name, run: () => remove(secret.api.metadata) }))) return;
+		if (
+			!(await confirmAction({
+				title: `Delete ${secret.name} permanently?`,
+				text,
+				action: "Delete",
+				name,
+				run: () => remove(secret.api.metadata),
+			}))
+		)
+			return;
 		announce(`Deleted ${secret.name} permanently.`);
 		navigate(secret.folder);
 	}
-	return () => Page({ ...describeHeader(secret, may, "metadata"), requests: settings?.requests },
-		settings ? settings.view() : Empty({ icon: "search", title: "No secret at this path" }),
-		settings && may.deleteMetadata && Section({ title: "Delete this secret" }, h("p", { class: "muted" }, text),
-			h("div", null, Button({ kind: "danger", icon: "trash", onclick }, "Delete permanently"))));
+	return () =>
+		Page(
+			{ ...describeHeader(secret, may, "metadata"), requests: settings?.requests },
+			settings ? settings.view() : Empty({ icon: "search", title: "No secret at this path" }),
+			settings &&
+				may.deleteMetadata &&
+				Section(
+					{ title: "Delete this secret" },
+					h("p", { class: "muted" }, text),
+					h("div", null, Button({ kind: "danger", icon: "trash", onclick }, "Delete permanently")),
+				),
+		);
 }

@@ -19,16 +19,27 @@ export async function loadPermissions({ api, isVersioned }) {
 	const can = await loadCapabilities(Object.values(api));
 	const versioned = (path, capability) => isVersioned && can(path, capability);
 	return {
-		read: can(api.data, "read"), create: can(api.data, "create"), update: can(api.data, "update"), delete: can(api.data, "delete"),
-		readMetadata: versioned(api.metadata, "read"), updateMetadata: versioned(api.metadata, "update"),
-		deleteMetadata: versioned(api.metadata, "delete"), deleteVersion: versioned(api.delete, "update"),
-		undelete: versioned(api.undelete, "update"), destroy: versioned(api.destroy, "update"),
+		read: can(api.data, "read"),
+		create: can(api.data, "create"),
+		update: can(api.data, "update"),
+		delete: can(api.data, "delete"),
+		readMetadata: versioned(api.metadata, "read"),
+		updateMetadata: versioned(api.metadata, "update"),
+		deleteMetadata: versioned(api.metadata, "delete"),
+		deleteVersion: versioned(api.delete, "update"),
+		undelete: versioned(api.undelete, "update"),
+		destroy: versioned(api.destroy, "update"),
 	};
 }
 
 /** Return `{data, metadata}` of a version, or null. `data` is null if the version is deleted or destroyed. */
 export async function readSecret(secret, version) {
-	const body = await send({ method: "GET", path: secret.api.data, query: secret.isVersioned && { version }, isExact: true });
+	const body = await send({
+		method: "GET",
+		path: secret.api.data,
+		query: secret.isVersioned && { version },
+		isExact: true,
+	});
 	return body && (secret.isVersioned ? body.data : { data: body.data });
 }
 
@@ -37,23 +48,43 @@ export function describeState({ destroyed, deletion_time: time }) {
 	return destroyed ? "destroyed" : time && Date.parse(time) <= Date.now() ? "deleted" : "live";
 }
 
-const buildCommand = (secret, verb, ...flags) => secret.mount.type === "cubbyhole" ? undefined
-	: ["kv", verb, ...flags.filter(Boolean), secret.path];
+const buildCommand = (secret, verb, ...flags) =>
+	secret.mount.type === "cubbyhole" ? undefined : ["kv", verb, ...flags.filter(Boolean), secret.path];
 
-export const buildList = (folder) => ({ label: "List", method: "LIST", path: folder.api.metadata, cli: buildCommand(folder, "list") });
+export const buildList = (folder) => ({
+	label: "List",
+	method: "LIST",
+	path: folder.api.metadata,
+	cli: buildCommand(folder, "list"),
+});
 
-export const buildRead = (secret, version) => ({ label: "Read", method: "GET", path: secret.api.data, query: { version },
-	cli: buildCommand(secret, "get", version && `-version=${version}`) });
+export const buildRead = (secret, version) => ({
+	label: "Read",
+	method: "GET",
+	path: secret.api.data,
+	query: { version },
+	cli: buildCommand(secret, "get", version && `-version=${version}`),
+});
 
-export const buildDelete = (secret) => ({ label: "Delete", method: "DELETE", path: secret.api.data, cli: buildCommand(secret, "delete") });
+export const buildDelete = (secret) => ({
+	label: "Delete",
+	method: "DELETE",
+	path: secret.api.data,
+	cli: buildCommand(secret, "delete"),
+});
 
 /** Build a write. `cas` is the version that it replaces: 0 for a new secret, undefined if the token cannot know. */
 export function buildWrite(secret, data, cas) {
 	const isChecked = secret.isVersioned && cas !== undefined;
 	return {
-		label: "Write", method: "POST", path: secret.api.data, data, secrets: Object.keys(data),
+		label: "Write",
+		method: "POST",
+		path: secret.api.data,
+		data,
+		secrets: Object.keys(data),
 		body: secret.isVersioned ? { data, ...(isChecked && { options: { cas } }) } : data,
-		cli: buildCommand(secret, "put", isChecked && `-cas=${cas}`), capabilities: cas === 0 ? ["create"] : ["update"],
+		cli: buildCommand(secret, "put", isChecked && `-cas=${cas}`),
+		capabilities: cas === 0 ? ["create"] : ["update"],
 	};
 }
 
@@ -71,10 +102,17 @@ export async function saveSecret(secret, may, before, data, cas) {
 	const { version } = (await send(buildWrite(secret, data, cas))).data;
 	const text = `Saved version ${version} of ${secret.name}.`;
 	if (before?.data) {
-		const undo = () => send(buildWrite(secret, before.data, version)).catch((error) => {
-			throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
+		const undo = () =>
+			send(buildWrite(secret, before.data, version)).catch((error) => {
+				throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
+			});
+		offerUndo({
+			path: secret.path,
+			text,
+			effect: `Undo writes the data of version ${cas} as a new version.`,
+			undo,
+			afterUndo,
 		});
-		offerUndo({ path: secret.path, text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, afterUndo });
 	} else if (may.read && (may.deleteVersion || may.delete)) {
 		const undo = () => requireVersion(secret, version).then(() => deleteVersion(secret, may, version));
 		offerUndo({ path: secret.path, text, effect: `Undo deletes version ${version}.`, undo, afterUndo });
@@ -84,13 +122,27 @@ export async function saveSecret(secret, may, before, data, cas) {
 }
 
 async function saveUnversioned(secret, may, before, data) {
-	const message = { name: secret.name, path: secret.path, text: `Saved ${secret.name}.`, read: () => readSecret(secret) };
+	const message = {
+		name: secret.name,
+		path: secret.path,
+		text: `Saved ${secret.name}.`,
+		read: () => readSecret(secret),
+	};
 	if (may.read) await requireUnchanged(message.read, before ?? null, secret.name);
 	await send(buildWrite(secret, data, before === null ? 0 : undefined));
 	if (before) {
-		await offerRevert({ ...message, effect: "Undo writes the previous data.", revert: () => write(secret.path, before.data) });
+		await offerRevert({
+			...message,
+			effect: "Undo writes the previous data.",
+			revert: () => write(secret.path, before.data),
+		});
 	} else if (may.read && may.delete) {
-		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(secret.path), afterUndo: () => navigate(secret.folder) });
+		await offerRevert({
+			...message,
+			effect: "Undo deletes it.",
+			revert: () => remove(secret.path),
+			afterUndo: () => navigate(secret.folder),
+		});
 	} else {
 		announce(message.text);
 	}
@@ -109,15 +161,27 @@ export async function deleteSecret(secret, may, version) {
 	if (secret.isVersioned && may.read && !may.deleteVersion) await requireVersion(secret, version);
 	await deleteVersion(secret, may, version);
 	if (!canUndoDeletion(secret, may)) return announce(text);
-	await offerRevert({ name: secret.name, path: secret.path, text, afterUndo: () => navigate(secret.path),
+	await offerRevert({
+		name: secret.name,
+		path: secret.path,
+		text,
+		afterUndo: () => navigate(secret.path),
 		effect: version ? "Undo undeletes it." : "Undo writes it again.",
-		read: async () => (secret.isVersioned ? (await readSecret(secret))?.metadata.version ?? null : readSecret(secret)),
-		revert: () => (version ? write(secret.api.undelete, { versions: [version] }) : write(secret.path, before.data)) });
+		read: async () =>
+			secret.isVersioned ? ((await readSecret(secret))?.metadata.version ?? null) : readSecret(secret),
+		revert: () => (version ? write(secret.api.undelete, { versions: [version] }) : write(secret.path, before.data)),
+	});
 }
 
 export async function undeleteVersion(secret, may, version) {
 	await write(secret.api.undelete, { versions: [version] });
 	const text = `Undeleted version ${version} of ${secret.name}.`;
-	if (may.deleteVersion) offerUndo({ path: secret.path, text, effect: "Undo deletes it again.", undo: () => deleteVersion(secret, may, version) });
+	if (may.deleteVersion)
+		offerUndo({
+			path: secret.path,
+			text,
+			effect: "Undo deletes it again.",
+			undo: () => deleteVersion(secret, may, version),
+		});
 	else announce(text);
 }
