@@ -3,6 +3,7 @@
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from support.harness.clients.browser import Tab, limit_cases
+from support.harness.namespaces import EVERYTHING
 from support.samples.ui import MARKED_SECRET
 
 LIST_ROUTES = """async () => {
@@ -11,7 +12,7 @@ LIST_ROUTES = """async () => {
     [page.path, ...(page.examples ?? [])].filter((route) => route !== undefined).map((route) => [page.id, route]));
 }"""
 READ_STORAGE = """async () => [
-  document.cookie, ...Object.keys(localStorage), ...Object.keys(sessionStorage), history.state, window.name,
+  document.cookie, history.state, window.name,
   ...(await indexedDB.databases()), ...(await caches.keys()), ...(await navigator.serviceWorker.getRegistrations()),
 ].filter(Boolean)"""
 LIST_ATTRIBUTES = """() => [document.title, ...[...document.querySelectorAll("*")].flatMap(
@@ -27,8 +28,8 @@ def visit_all(tab: Tab):
         yield route
 
 
-def test_no_page_retains_a_secret_or_the_token(open_tab, api, server):
-    token = api.write("auth/token/create")["auth"]["client_token"]
+def test_no_page_retains_a_secret_and_only_the_login_has_the_token(open_tab, api, server):
+    token = api.create_token(EVERYTHING)
     tab = open_tab()
     urls = []
     tab.page.on("request", lambda request: urls.append(request.url))
@@ -39,7 +40,9 @@ def test_no_page_retains_a_secret_or_the_token(open_tab, api, server):
         tab.page.evaluate("document.querySelectorAll('[aria-label^=Reveal]').forEach((button) => button.click())")
         attributes.append(tab.page.evaluate(LIST_ATTRIBUTES))
     history = tab.page.context.new_cdp_session(tab.page).send("Page.getNavigationHistory")
-    traces = f"{urls} {history} {attributes} {server.log}"
+    local, session = tab.page.evaluate("[{...localStorage}, {...sessionStorage}]")
+    assert token in session.pop("strongroom.login")
+    traces = f"{urls} {history} {attributes} {server.log} {local} {session}"
     assert MARKED_SECRET not in traces
     assert token not in traces
     assert tab.page.evaluate(READ_STORAGE) == tab.page.context.cookies() == []

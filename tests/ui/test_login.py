@@ -76,7 +76,7 @@ def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
     second.expect_title("cubbyhole")
     assert second.page.url == f"{api.address}/ui/#cubbyhole/"
     second.page.get_by_label("Log out").click()
-    expect(first.page.get_by_label("Token")).to_be_visible()
+    expect(first.page.get_by_label("Password", exact=True)).to_be_visible()
     assert (first.page.evaluate(READ_TOKEN), is_valid(api, token)) == ("", False)
 
 
@@ -108,6 +108,7 @@ def test_a_tab_that_missed_the_logout_does_not_resume_the_login(open_tab, api):
     second = open_tab(beside=first)
     second.load()
     second.expect_title("Home")
+    first.allow("favicon")
     first.page.goto(f"{api.address}/ui/app.js")
     second.page.get_by_label("Log out").click()
     expect(second.page.get_by_label("Token")).to_be_visible()
@@ -201,8 +202,7 @@ def test_our_provider_logs_a_user_in_and_redirects_only_to_the_client(open_tab, 
     submit_password(tab, userpass)
     expect(tab.page.get_by_role("alert")).to_contain_text("redirect_uri is not allowed")
 
-    tab.page.goto(f"{page}?{urlencode({**query, 'redirect_uri': target})}")
-    submit_password(tab, userpass)
+    tab.page.goto(f"{page}?{urlencode({**query, 'redirect_uri': target})}")  # the tab is still logged in
     tab.page.wait_for_url(f"{target}?*")
     returned = parse_qs(urlsplit(tab.page.url).query)
     assert returned["state"] == ["a&b"]

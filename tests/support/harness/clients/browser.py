@@ -17,7 +17,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
-TIMEOUT_MS = 60_000  # for a busy machine
+TIMEOUT_MS = int(os.environ.get("STRONGROOM_UI_TIMEOUT_MS", "60000"))  # the default allows for a busy machine
 # This replaces Playwright's own list. The first line saves a renderer for the hidden address bar of each window.
 DISABLED_FEATURES = (
     "WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,PreloadTopChromeWebUI,"

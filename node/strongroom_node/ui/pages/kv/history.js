@@ -39,7 +39,7 @@ export async function openHistory(_page, secret) {
 		hasAuthors && { title: "By", cell: (version) => version.created_by?.actor },
 		{ title: "Actions", class: "end", cell: (version) => VersionActions(secret, may, version, isCurrent(version)) },
 	];
-	const comparison = may.read && live.length > 1 && createComparison(secret, live);
+	const comparison = may.read && live.length > 1 ? createComparison(secret, live) : null;
 	const requests = () => [
 		{
 			label: "Read the metadata",
