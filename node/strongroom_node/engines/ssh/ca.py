@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from cryptography.hazmat.primitives.asymmetric import ec
+
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.engine import SSHEngine
 from strongroom_node.engines.ssh.issuer_store import (
@@ -14,6 +16,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     get_default_issuer,
     put_default_issuer,
     require_free_slot,
+    require_same_location,
 )
 from strongroom_node.engines.ssh.keypair import PrivateKey
 from strongroom_node.sdk.errors import BadRequest
@@ -45,6 +48,10 @@ def _require_unconfigured(source: StorageView | Transaction) -> None:
 def _is_generated(request: Request) -> bool:
     """Return whether the request is for a generated key pair. Raise BadRequest if it also has keys to import."""
     has_keys = bool(request.get("private_key") or request.get("public_key"))
+    if request.get("external_key_ref"):
+        if has_keys or request.get("generate_signing_key") or request.has("key_type") or request.get("key_bits"):
+            raise BadRequest("external_key_ref excludes the fields that generate or import a key")
+        return False
     is_generated = bool(request.get("generate_signing_key", not has_keys))
     if is_generated and has_keys:
         raise BadRequest("public_key and private_key must not be set when generate_signing_key is set to true")
@@ -52,14 +59,25 @@ def _is_generated(request: Request) -> bool:
 
 
 async def create_stored_ca(engine: SSHEngine, request: Request) -> StoredCA:
-    """Generate or import the key pair that a request with `KEY_FIELDS` describes."""
+    """Generate, import or pin the key that a request with `KEY_FIELDS` describes."""
     private_text, public_text = str(request.get("private_key", "")), str(request.get("public_key", ""))
     if _is_generated(request):
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
         private = await engine.system.run_long(key_spec.generate_key)
+    elif reference := request.get("external_key_ref"):
+        return await _pin_external_key(engine, reference)
     else:
         private = await engine.system.run_blocking(import_key_pair, private_text, public_text)
     return build_stored_ca(private, public_text)
+
+
+async def _pin_external_key(engine: SSHEngine, reference: str) -> StoredCA:
+    """Build the record of an issuer with an external key. No such key exists below storage format 4."""
+    public = await engine.system.external_keys.fetch_public_key(reference)
+    is_curve_supported = not isinstance(public, ec.EllipticCurvePublicKey) or public.curve.name in keypair.CURVE_NAMES
+    if not isinstance(public, keypair.PublicKey) or not is_curve_supported:
+        raise BadRequest("an SSH CA needs an RSA, Ed25519 or NIST ECDSA key")
+    return StoredCA(private=b"", public=keypair.encode_public_key(public) + "\n", external_key_ref=reference)
 
 
 async def configure(engine: SSHEngine, request: Request) -> Response | None:
@@ -70,6 +88,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         _require_unconfigured(tx)
         if existing := find_issuer_with_key(tx, stored):
+            require_same_location(existing.stored, stored)
             stored = existing.stored  # roles may refer to its name or ID
         else:
             require_free_slot(tx)
@@ -123,7 +142,7 @@ async def reject_dynamic_key_tidy(_engine: SSHEngine, _request: Request) -> Resp
     )
 
 
-_MANAGED_KEY: Final = Unsupported("Managed keys are not supported; generate or import the CA key.")
+_MANAGED_KEY: Final = Unsupported("Managed keys are not supported; use external_key_ref.")
 _SNAPSHOT: Final = Unsupported("Single records cannot be read from a snapshot; restore the whole snapshot.", query=True)
 
 KEY_FIELDS: Final[dict[str, Field]] = {
@@ -132,6 +151,7 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
     "private_key": Text("The private key in PEM.", secret=True),
     "public_key": Text("The public key in OpenSSH format."),
+    "external_key_ref": Text("A key in an HSM or a KMS to use instead: CONFIG:KEY below sys/external-keys/configs."),
     "managed_key_id": _MANAGED_KEY,
     "managed_key_name": _MANAGED_KEY,
 }

@@ -1,15 +1,16 @@
 """OpenSSH certificates, in the format of PROTOCOL.certkeys."""
 
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ed25519, padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ed25519, padding, rsa, utils
 from cryptography.hazmat.primitives.serialization import SSHCertificateBuilder, SSHCertificateType
 
 from strongroom_node.engines.ssh.keypair import PrivateKey, PublicKey, encode_public_blob
+from strongroom_node.sdk.external_keys import SignatureScheme
 
 SIGNER_DEFAULT: Final = "rsa-sha2-256"
 _HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
@@ -19,6 +20,9 @@ _HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
 }
 SIGNERS: Final = ("", "default", *_HASHES)
 """The signature algorithms that a role may select for an RSA CA."""
+
+_CURVE_HASHES: Final = {256: hashes.SHA256(), 384: hashes.SHA384(), 521: hashes.SHA512()}
+"""RFC 5656, section 6.2.1."""
 
 _DRAFT_KEY: Final = ed25519.Ed25519PrivateKey.generate()
 _DRAFT_END_BYTES: Final = 4 + len(encode_public_blob(_DRAFT_KEY.public_key())) + 4 + (4 + len("ssh-ed25519") + 4 + 64)
@@ -44,6 +48,32 @@ class SSHCertificateTemplate:
 
 def sign_certificate(contents: SSHCertificateTemplate, ca_key: PrivateKey, signer: str) -> str:
     """Sign a certificate and return it as one line of text. Takes 10 ms with an RSA-4096 CA."""
+    if not isinstance(ca_key, rsa.RSAPrivateKey):
+        return _create_builder(contents).sign(ca_key).public_bytes().decode() + "\n"
+    signer = signer if signer in _HASHES else SIGNER_DEFAULT
+    kind, body = _encode_unsigned(contents, ca_key.public_key())  # the library's builder supports only SHA-512
+    return _encode_signed(kind, body, signer, ca_key.sign(body, padding.PKCS1v15(), _HASHES[signer]))
+
+
+async def sign_certificate_externally(
+    contents: SSHCertificateTemplate,
+    ca_key: PublicKey,
+    signer: str,
+    sign: Callable[[bytes, SignatureScheme], Awaitable[bytes]],
+) -> str:
+    """Sign a certificate like `sign_certificate`, with a key in an HSM or a KMS."""
+    kind, body = _encode_unsigned(contents, ca_key)
+    if isinstance(ca_key, rsa.RSAPublicKey):
+        signer = signer if signer in _HASHES else SIGNER_DEFAULT
+        return _encode_signed(kind, body, signer, await sign(body, SignatureScheme(_HASHES[signer])))
+    if isinstance(ca_key, ed25519.Ed25519PublicKey):
+        return _encode_signed(kind, body, "ssh-ed25519", await sign(body, SignatureScheme()))
+    numbers = utils.decode_dss_signature(await sign(body, SignatureScheme(_CURVE_HASHES[ca_key.key_size])))
+    signature = b"".join(_pack_string(number.to_bytes(number.bit_length() // 8 + 1)) for number in numbers)  # mpints
+    return _encode_signed(kind, body, f"ecdsa-sha2-nistp{ca_key.key_size}", signature)
+
+
+def _create_builder(contents: SSHCertificateTemplate) -> SSHCertificateBuilder:
     builder = (
         SSHCertificateBuilder()
         .type(TYPES[contents.type])
@@ -61,19 +91,18 @@ def sign_certificate(contents: SSHCertificateTemplate, ca_key: PrivateKey, signe
         builder = builder.add_critical_option(name.encode(), value.encode())
     for name, value in contents.extensions.items():
         builder = builder.add_extension(name.encode(), value.encode())
-    if isinstance(ca_key, rsa.RSAPrivateKey):
-        signer = signer if signer in _HASHES else SIGNER_DEFAULT
-        draft = builder.sign(_DRAFT_KEY).public_bytes().decode()
-        return _sign_with_rsa(draft, ca_key, signer) + "\n"
-    return builder.sign(ca_key).public_bytes().decode() + "\n"
+    return builder
 
 
-def _sign_with_rsa(draft: str, ca_key: rsa.RSAPrivateKey, signer: str) -> str:
-    """Replace the draft's signature with that of an RSA CA. The library's builder supports only SHA-512."""
-    kind, _, text = draft.partition(" ")
-    body = b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(encode_public_blob(ca_key.public_key()))
-    signature = ca_key.sign(body, padding.PKCS1v15(), _HASHES[signer])
-    return f"{kind} {b64encode(body + _pack_string(_pack_string(signer.encode()) + _pack_string(signature))).decode()}"
+def _encode_unsigned(contents: SSHCertificateTemplate, ca_key: PublicKey) -> tuple[str, bytes]:
+    """Return a certificate's type and the bytes that the CA signs. The library encodes only signed certificates."""
+    kind, _, text = _create_builder(contents).sign(_DRAFT_KEY).public_bytes().decode().partition(" ")
+    return kind, b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(encode_public_blob(ca_key))
+
+
+def _encode_signed(kind: str, body: bytes, signer: str, signature: bytes) -> str:
+    encoded = b64encode(body + _pack_string(_pack_string(signer.encode()) + _pack_string(signature)))
+    return f"{kind} {encoded.decode()}\n"
 
 
 def _pack_string(value: bytes) -> bytes:

@@ -14,7 +14,7 @@ import msgspec
 from cryptography.hazmat.primitives import serialization
 
 from strongroom_node.engines.ssh import keypair
-from strongroom_node.engines.ssh.keypair import PrivateKey
+from strongroom_node.engines.ssh.keypair import PrivateKey, PublicKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
@@ -37,6 +37,8 @@ class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str = ""
     inherited_id: str = ""
     """The ID that the issuer had in OpenBao before a takeover."""
+    external_key_ref: str = ""
+    """Set if the key stays in an HSM or a KMS. `private` is then empty, and `public` pins the key."""
 
     @property
     def id(self) -> str:
@@ -70,6 +72,11 @@ class Issuer:
         """The private key, which was validated when it was stored."""
         key = serialization.load_der_private_key(self.stored.private, None, unsafe_skip_rsa_key_validation=True)
         return cast("PrivateKey", key)
+
+    @cached_property
+    def public(self) -> PublicKey:
+        """The public key."""
+        return keypair.parse_public_key(self.stored.bare_public)
 
 
 def build_stored_ca(private: PrivateKey, public_text: str, *, name: str = "", inherited_id: str = "") -> StoredCA:
@@ -109,6 +116,12 @@ def find_issuer(source: StorageView | Transaction, reference: str) -> Issuer | N
 def find_issuer_with_key(tx: Transaction, stored: StoredCA) -> Issuer | None:
     """Return the issuer that has the public key of `stored`, or None."""
     return next((issuer for issuer in iterate_issuers(tx) if issuer.stored.bare_public == stored.bare_public), None)
+
+
+def require_same_location(existing: StoredCA, stored: StoredCA) -> None:
+    """Raise BadRequest if an issuer has this key elsewhere, so that nobody believes it has moved into an HSM."""
+    if existing.external_key_ref != stored.external_key_ref:
+        raise BadRequest(f"the issuer {existing.id} has this key, with another external_key_ref: delete it first")
 
 
 def require_issuer(source: StorageView | Transaction, reference: str) -> Issuer:

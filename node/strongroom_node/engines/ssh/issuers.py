@@ -22,6 +22,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     require_free_slot,
     require_issuer,
     require_issuer_format,
+    require_same_location,
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Text
@@ -46,7 +47,8 @@ def validate_issuer_name(tx: Transaction, name: str, own_id: str = "") -> str:
 
 
 def _describe_issuer(stored: StoredCA) -> dict[str, Any]:
-    return {"issuer_id": stored.id, "issuer_name": stored.name, "public_key": stored.public}
+    location = {"external_key_ref": stored.external_key_ref} if stored.external_key_ref else {}
+    return {"issuer_id": stored.id, "issuer_name": stored.name, "public_key": stored.public, **location}
 
 
 async def _warn_about_roles(engine: SSHEngine, response: Response, *references: str) -> None:
@@ -70,6 +72,8 @@ async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
             stored = msgspec.structs.replace(stored, name=name)
             is_default = request.get("set_default") or next(iterate_issuers(tx), None) is None
             (put_default_issuer if is_default else put_issuer)(tx, stored)
+        else:
+            require_same_location(existing.stored, stored)
     await tx.commit()
     response = Response(data=_describe_issuer(stored if existing is None else existing.stored))
     if existing is not None:

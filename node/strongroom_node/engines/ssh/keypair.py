@@ -21,7 +21,7 @@ KEY_TEXT_BYTES_MAX: Final = 16 << 10
 
 RSA_BITS: Final = (2048, 3072, 4096)
 CURVES: Final[dict[int, ec.EllipticCurve]] = {256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
-_CURVE_NAMES: Final = frozenset(curve.name for curve in CURVES.values())
+CURVE_NAMES: Final = frozenset(curve.name for curve in CURVES.values())
 UNREADABLE: Final = (ValueError, TypeError, UnsupportedAlgorithm)
 
 _NAMES: Final = {
@@ -86,7 +86,7 @@ def parse_private_key(text: str) -> PrivateKey:
         validate_private_key(private)
     except UNREADABLE:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
-    is_curve_supported = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in _CURVE_NAMES
+    is_curve_supported = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in CURVE_NAMES
     if not isinstance(private, PrivateKey) or not is_curve_supported:
         raise BadRequest("could not parse private_key provided value: not a type of key that signs certificates")
     return private

@@ -10,7 +10,12 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.ca import require_ca
-from strongroom_node.engines.ssh.certificate import TYPES, SSHCertificateTemplate, sign_certificate
+from strongroom_node.engines.ssh.certificate import (
+    TYPES,
+    SSHCertificateTemplate,
+    sign_certificate,
+    sign_certificate_externally,
+)
 from strongroom_node.engines.ssh.engine import SigningRole, SSHEngine, build_unknown_role_error, split_comma_list
 from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, Issuer, require_issuer
 from strongroom_node.engines.ssh.keypair import PublicKey
@@ -92,6 +97,9 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
 
 async def _sign_with_issuer(engine: SSHEngine, issuer: Issuer, contents: SSHCertificateTemplate, signer: str) -> str:
     """Sign a certificate. Nothing else uses an issuer's private key."""
+    if reference := issuer.stored.external_key_ref:
+        sign = partial(engine.system.external_keys.sign, reference, issuer.public)
+        return await sign_certificate_externally(contents, issuer.public, signer, sign)
     job = partial(sign_certificate, contents, issuer.private, signer)
     return await engine.system.run_blocking(job) if isinstance(issuer.private, rsa.RSAPrivateKey) else job()
 
