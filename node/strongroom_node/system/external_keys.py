@@ -30,6 +30,7 @@ GRANTS_MAX: Final = 256
 """Per key. They are stored in its record."""
 
 _FORMAT: Final = 4
+_ADDRESS_FIELDS: Final = ("address", "endpoint")
 _REDACTED: Final = "(redacted)"
 
 
@@ -101,6 +102,8 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     if _REDACTED in values.values():
         raise BadRequest(f'"{_REDACTED}" is not a credential: send the real one, or use PATCH to keep it')
     config = ProviderConfig(plugin=plugin, values=values)
+    if before is not None:
+        await _require_credentials_for_new_address(before, config, request)
     await _check_config(engine, config, logs_in=request.get("verify"))
     with view.transaction() as tx:
         stored = CONFIGS.get(tx, name)
@@ -111,6 +114,14 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
         CONFIGS.put(tx, name, stored, config)
     await tx.commit()
     engine.components.connections.get_system(engine.mount, PREFIX + name).retry()
+
+
+async def _require_credentials_for_new_address(before: ProviderConfig, after: ProviderConfig, request: Request) -> None:
+    """Reject a patch that would send a stored credential, which the caller cannot read, to another server."""
+    if any(before.values.get(name) != after.values.get(name) for name in _ADDRESS_FIELDS):
+        fields = (await load_provider(before.plugin)).config_fields
+        if kept := [name for name in before.values if fields[name].secret and name not in request.data]:
+            raise BadRequest(f"another address needs the credentials again: {', '.join(kept)}")
 
 
 async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, logs_in: bool) -> None:

@@ -87,3 +87,10 @@ async def test_config_is_rejected_while_an_older_node_is_in_the_cluster(node, mo
 async def test_api_cannot_name_a_pkcs11_library_by_path(node, tmp_path):
     config = {"plugin": "pkcs11", "lib": str(tmp_path / "library.so"), "token_label": "ca", "pin": "1234"}
     assert "unknown library alias" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", config))
+
+
+async def test_patch_cannot_send_the_stored_token_to_another_address(node):
+    await node.request("update", f"{CONFIGS}/r", "root", REMOTE)
+    other = {"address": "http://127.0.0.1:2"}
+    assert "credentials again: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", other))
+    await node.request("patch", f"{CONFIGS}/r", "root", other, token="new")
