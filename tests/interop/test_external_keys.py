@@ -6,11 +6,16 @@ import pkcs11
 import pytest
 from pkcs11 import Attribute, KeyType
 from pkcs11.util.ec import encode_named_curve_parameters
+from support.harness.clusters.cluster import PATIENT, Cluster
+from support.harness.clusters.sites import DR, running_sites
+from support.harness.clusters.workers import only_workers, workers
 from support.harness.node import running_node
 from support.servers.softhsm import PIN, running_softhsm
 from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, register
 
 from strongroom_node.sdk.errors import BadRequest
+
+pytestmark = pytest.mark.interop
 
 CURVES = {"p256": "secp256r1", "p384": "secp384r1", "p521": "secp521r1", "ed25519": "1.3.101.112"}
 
@@ -92,3 +97,36 @@ class TestSoftHSM(ExternalKeySuite):
         await register(node, hsm, "cipher", name="aes")
         for plaintext in (b"", bytes(100_000)):
             assert await keys.decrypt("hsm:aes", await keys.encrypt("hsm:aes", plaintext)) == plaintext
+
+
+@pytest.mark.slow
+def test_workers_of_standbys_and_of_a_secondary_sign_through_a_failover(hsm, tmp_path):
+    options = {
+        "extra": f'pkcs11_libraries {{\n  softhsm = "{hsm.softhsm.library}"\n}}\n',
+        "binary": only_workers(tmp_path),
+        "environment": {**PATIENT, "SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")},
+    }
+    east, west = Cluster(tmp_path / "east", 3, **options), Cluster(tmp_path / "west", 1, **options)
+
+    def sign(node):
+        return node.request("POST", "app/sign/e", {"input": "YQ=="}, east.token)
+
+    with running_sites(east, west) as sites:
+        sites.link()
+        sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
+        for path, body in (
+            ("sys/mounts/app", {"type": "transit"}),
+            (CONFIG, hsm.config),
+            (f"{CONFIG}/keys/k", hsm.create_key("k", "p256")),
+            (f"{CONFIG}/keys/k/grants/app", None),
+            ("app/keys/e", {"type": "external-key", "external_key_ref": "hsm:k"}),
+        ):
+            sites.succeed(east, path, body)
+        sites.wait_until_current(east, west)
+        east.wait(lambda: all(len(workers(node)) == 2 for node in (*east, *west)), "all workers serve")
+        assert [sign(node).status for node in (*east, *west)] == [200] * 4
+        east.kill(east.leader())
+        east.wait(lambda: all(sign(node).status == 200 for node in east.running()), "the other nodes sign")
+        sites.succeed(east, f"{CONFIG}/keys/k/grants/app", method="DELETE")
+        assert all("missing grant" in sign(node).errors for node in east.running())
+        west.wait(lambda: "missing grant" in sign(west.running()[0]).errors, "the secondary rejects the mount")

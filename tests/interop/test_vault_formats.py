@@ -17,7 +17,7 @@ INPUT = base64.b64encode(b"the quick brown fox").decode()
 BACKUP_ALLOWED = {"exportable": True, "allow_plaintext_backup": True}
 KEYS = {
     name: {"type": name}
-    for name in KEY_TYPES.keys() - {"hmac", "xchacha20-poly1305", "mldsa-44", "mldsa-65", "mldsa-87"}
+    for name in KEY_TYPES.keys() - {"external-key", "hmac", "xchacha20-poly1305", "mldsa-44", "mldsa-65", "mldsa-87"}
 } | {
     "hmac-32": {"type": "hmac", "key_size": 32},
     "hmac-48": {"type": "hmac", "key_size": 48},

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -16,6 +16,9 @@ from strongroom_node.sdk.response import Response
 
 ITEMS_MAX: Final = 10_000
 """The listener's JSON limits are sized for this. The slowest operation (RSA-4096) then takes 30 s on one thread."""
+
+EXTERNAL_ITEMS_MAX: Final = 1000
+"""For an external key. Items are sent to the HSM one at a time, so that a batch does not crowd out other requests."""
 
 SLICE_ITEMS: Final = 16
 """Occupies a pool thread for up to 50 ms before other jobs can run."""
@@ -144,6 +147,24 @@ async def run_batch(
             slice_results, errors = _run_slice(slice_items, map(prepare, slice_items), process, build_error)
         results += slice_results
         failed += errors
+    return results, failed
+
+
+async def run_external_batch(
+    items: Sequence[ItemT], process: Callable[[ItemT], Awaitable[Result]], build_error: Callable[[str], Result]
+) -> tuple[list[Result], int]:
+    """Process a batch like `run_batch`, with an external key. An outage of the HSM fails the whole request."""
+    if len(items) > EXTERNAL_ITEMS_MAX:
+        raise BadRequest(f"a batch for an external key has at most {EXTERNAL_ITEMS_MAX} items")
+    results: list[Result] = []
+    failed = 0
+    for item in items:
+        try:
+            result = await process(item)
+        except BadRequest as error:
+            result = build_error("; ".join(error.messages))
+            failed += 1
+        results.append(result | {"reference": item.reference or ""})
     return results, failed
 
 

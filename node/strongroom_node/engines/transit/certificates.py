@@ -38,7 +38,7 @@ def _get_signing_key(engine: TransitEngine, request: Request) -> TransitKey:
     """Return the request's key, which must be asymmetric and not derived. Raises BadRequest."""
     name = request.fields["name"]
     key = engine.require_usable_key(name, f"key with provided name '{name}' not found")
-    if not key.kind.signs:
+    if not key.kind.signs or key.kind.is_external:
         raise BadRequest(f"key type '{key.type}' does not support signing")
     if key.derived:
         raise BadRequest("operation not supported for keys with derivation enabled")

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, TransitEngine, delete_versions, put_new_version
-from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe_key
+from strongroom_node.engines.transit.keys import EXTERNAL_KEY_FIELD, MANAGED_KEY_FIELDS, describe_key
 from strongroom_node.engines.transit.record import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
@@ -58,7 +58,7 @@ async def rotate(engine: TransitEngine, request: Request) -> Response | None:
     name = validate_name(request.fields["name"])
     key = engine.require_usable_key(name, "key not found")
     record.rotate_key(key, engine.now())
-    stored = await engine.generate_material(key.kind, key.key_size)
+    stored = await engine.generate_material(key.kind, key.key_size, request.get("external_key_ref", ""))
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id:
@@ -137,7 +137,7 @@ PATHS = (
     ),
     Path(
         "keys/{name}/rotate",
-        fields={"name": _NAME, **MANAGED_KEY_FIELDS},
+        fields={"name": _NAME, "external_key_ref": EXTERNAL_KEY_FIELD, **MANAGED_KEY_FIELDS},
         update=rotate,
         response_fields=responses.KEY,
         help="Rotate a key, which adds a version.",

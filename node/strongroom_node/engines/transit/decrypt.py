@@ -20,6 +20,7 @@ from strongroom_node.engines.transit.batch import (
     parse_items,
     reject_partial_contexts,
     run_batch,
+    run_external_batch,
     run_single,
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
@@ -29,6 +30,7 @@ from strongroom_node.engines.transit.encrypt import (
     NOT_FOUND,
     PADDING_FIELD,
     EncryptionTarget,
+    ExternalEncryptor,
     resolve_encryption_version,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
@@ -66,20 +68,55 @@ class DecryptionSource(msgspec.Struct, frozen=True):
 
     def decrypt(self, context: bytes, associated_data: bytes, padding: str | None) -> bytes:
         """Return the plaintext. Raises BadRequest."""
-        try:
-            blob = decode_base64(self.body)
-        except Base64Invalid:
-            raise BadRequest("invalid ciphertext: could not decode base64") from None
+        blob = _decode_ciphertext(self.body)
         version = self.version.with_padding(padding) if padding else self.version
         return version.decrypt(self.key, blob, context, associated_data)
 
 
-def _get_decryption_version(engine: TransitEngine, key: TransitKey, number: int) -> KeyVersion:
-    """Return a key version if it is allowed to decrypt. Raises BadRequest."""
+class ExternalDecryptor:
+    """Decrypts and rewraps with the versions of an external key, for one request."""
+
+    def __init__(self, engine: TransitEngine, key: TransitKey) -> None:
+        self._key = key
+        self._encryptor = ExternalEncryptor(engine, key)
+
+    async def decrypt_item(self, item: DecryptItem) -> Result:
+        """Decrypt one item and return its result."""
+        plaintext, _ = await self._decrypt(item, item.padding_scheme)
+        return {"plaintext": encode_json_base64(plaintext)}
+
+    async def rewrap_item(self, item: DecryptItem) -> Result:
+        """Encrypt one item again and return its result."""
+        plaintext, associated_data = await self._decrypt(item, item.decrypt_padding_scheme)
+        return await self._encryptor.encrypt(item.key_version, plaintext, associated_data, item.encrypt_padding_scheme)
+
+    async def _decrypt(self, item: DecryptItem, padding: str | None) -> tuple[bytes, bytes]:
+        if not item.ciphertext:
+            raise BadRequest(_MISSING)
+        number, body = split_versioned(item.ciphertext, "ciphertext")
+        _check_decryption_version(self._key, number)
+        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID)
+        version = self._encryptor.open_version(number)
+        return await version.decrypt(_decode_ciphertext(body), associated_data, padding), associated_data
+
+
+def _decode_ciphertext(body: str) -> bytes:
+    try:
+        return decode_base64(body)
+    except Base64Invalid:
+        raise BadRequest("invalid ciphertext: could not decode base64") from None
+
+
+def _check_decryption_version(key: TransitKey, number: int) -> None:
     if number > key.latest_version:
         raise BadRequest("invalid ciphertext: version is too new")
     if not record.may_decrypt_or_verify(key, number):
         raise BadRequest(TOO_OLD)
+
+
+def _get_decryption_version(engine: TransitEngine, key: TransitKey, number: int) -> KeyVersion:
+    """Return a key version if it is allowed to decrypt. Raises BadRequest."""
+    _check_decryption_version(key, number)
     return engine.get_version(key, number)
 
 
@@ -99,6 +136,10 @@ def _decrypt_item(item: DecryptItem, source: DecryptionSource) -> Result:
     context = decode_base64_field(item.context) if item.context else b""
     associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
     return {"plaintext": encode_json_base64(source.decrypt(context, associated_data, item.padding_scheme))}
+
+
+def _build_decrypt_error(message: str) -> Result:
+    return {"plaintext": "", "error": message}
 
 
 def _parse_single_item(request: Request) -> DecryptItem:
@@ -122,6 +163,8 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
     if not item.ciphertext:
         raise BadRequest(_MISSING)
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    if key.kind.is_external:
+        return Response(data=await ExternalDecryptor(engine, key).decrypt_item(item))
     job = partial(
         _decrypt_item,
         item,
@@ -134,6 +177,9 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
     items = inherit_fields(request, parse_items(request, DecryptItem), "padding_scheme")
     reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    if key.kind.is_external:
+        outcome = await run_external_batch(items, ExternalDecryptor(engine, key).decrypt_item, _build_decrypt_error)
+        return build_batch_response_with_status(request, *outcome)
     is_slow = key.kind.is_rsa
     results, failed = await run_batch(
         engine,
@@ -141,7 +187,7 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
         items,
         partial(_parse_ciphertext_and_find_version, cache(partial(_get_decryption_version, engine, key)), key),
         _decrypt_item,
-        lambda message: {"plaintext": "", "error": message},
+        _build_decrypt_error,
         is_slow=is_slow,
     )
     return build_batch_response_with_status(request, results, failed)
@@ -165,8 +211,12 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
         raise BadRequest(_MISSING)
     reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    if key.kind.is_external:
+        rewrap_item = ExternalDecryptor(engine, key).rewrap_item
+        if not is_batch(request):
+            return Response(data=await rewrap_item(items[0]))
+        return build_batch_response((await run_external_batch(items, rewrap_item, build_error_result))[0])
     is_slow = key.kind.is_rsa
-
     find = cache(partial(_get_decryption_version, engine, key))
 
     def prepare(item: DecryptItem) -> tuple[DecryptionSource, EncryptionTarget]:

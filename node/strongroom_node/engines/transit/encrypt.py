@@ -19,6 +19,7 @@ from strongroom_node.engines.transit.batch import (
     parse_items,
     reject_partial_contexts,
     run_batch,
+    run_external_batch,
     run_single,
 )
 from strongroom_node.engines.transit.crypto.asymmetric import PADDING_SCHEMES
@@ -86,6 +87,27 @@ def encrypt_item(item: EncryptItem, target: EncryptionTarget) -> Result:
     )
 
 
+class ExternalEncryptor:
+    """Encrypts with the versions of an external key, for one request."""
+
+    def __init__(self, engine: TransitEngine, key: TransitKey) -> None:
+        self._key = record.require_not_soft_deleted(key)
+        self.open_version = cache(partial(engine.open_external_version, key))
+
+    async def encrypt(self, requested: int, plaintext: bytes, associated_data: bytes, padding: str | None) -> Result:
+        """Encrypt with the requested version; 0 means the latest."""
+        number = record.select_encryption_version(self._key, requested)
+        blob = await self.open_version(number).encrypt(plaintext, associated_data, padding)
+        return {"ciphertext": encode_json_string(build_json_prefix(number), blob), "key_version": number}
+
+    async def encrypt_item(self, item: EncryptItem) -> Result:
+        """Encrypt one item and return its result."""
+        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID)
+        return await self.encrypt(
+            item.key_version, decode_base64_field(item.plaintext), associated_data, item.padding_scheme
+        )
+
+
 async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     """Encrypt one plaintext or a batch."""
     if is_batch(request):
@@ -104,6 +126,8 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     if key is None:
         decode_base64_field(item.plaintext)  # validate first, so that a failed request leaves no new key behind
         key = await _create_missing_key(engine, request, has_context=bool(item.context))
+    if key.kind.is_external:
+        return Response(data=await ExternalEncryptor(engine, key).encrypt_item(item))
     target = resolve_encryption_version(engine, record.require_not_soft_deleted(key), item.key_version)
     return Response(data=await run_single(engine, request, partial(encrypt_item, item, target), is_slow=False))
 
@@ -114,6 +138,9 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     key = engine.get_key(request.fields["name"])
     if key is None:
         key = await _create_missing_key(engine, request, has_context=bool(items[0].context))
+    if key.kind.is_external:
+        outcome = await run_external_batch(items, ExternalEncryptor(engine, key).encrypt_item, build_error_result)
+        return build_batch_response_with_status(request, *outcome)
     # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
     random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
     find = cache(partial(resolve_encryption_version, engine, record.require_not_soft_deleted(key), random=random))
@@ -160,9 +187,12 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
     if bits not in _DATA_KEY_BITS:
         raise BadRequest("invalid bit length")
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
-    target = resolve_encryption_version(engine, key, int(request.get("key_version", 0)))
+    requested, padding = int(request.get("key_version", 0)), request.fields.get("padding_scheme")
     data_key = random_bytes(bits // 8)
-    data = target.encrypt(data_key, context, associated_data, request.fields.get("padding_scheme"))
+    if key.kind.is_external:
+        data = await ExternalEncryptor(engine, key).encrypt(requested, data_key, associated_data, padding)
+    else:
+        data = resolve_encryption_version(engine, key, requested).encrypt(data_key, context, associated_data, padding)
     if form == "plaintext":
         data["plaintext"] = encode_base64(data_key)
     return Response(data=data)

@@ -3,6 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.transit import record, versions
+from strongroom_node.engines.transit.crypto.external import ExternalVersion, pin_external_key
 from strongroom_node.engines.transit.crypto.material import KeyVersion, VersionRecord
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
 from strongroom_node.engines.transit.record import Config, TransitKey
@@ -66,20 +67,30 @@ class TransitEngine(Engine):
             raise BadRequest("no such key version")
         return version
 
+    def open_external_version(self, key: TransitKey, number: int) -> ExternalVersion:
+        """Return a version of an external key, for one request. Raises BadRequest unless the mount has the grant."""
+        return ExternalVersion(self.system.external_keys, self.get_version(key, number))
+
     def read_version_record(self, key: TransitKey, number: int) -> VersionRecord:
         """Read a version's record without caching it, so that a scan of many versions evicts nothing."""
         return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{number}"))
 
-    async def generate_material(self, kind: KeyType, key_size: int = 0) -> VersionRecord:
-        """Generate key material, off the event loop for RSA. Raises BadRequest."""
+    async def generate_material(self, kind: KeyType, key_size: int = 0, external_key_ref: str = "") -> VersionRecord:
+        """Generate key material, off the event loop for RSA, or pin an external key. Raises BadRequest."""
         self.check_type_is_readable(kind)
+        if kind.is_external:
+            if not external_key_ref:
+                raise BadRequest(f"must provide external_key_ref for a key of type {kind.name}")
+            return await pin_external_key(self.system.external_keys, external_key_ref)
+        if external_key_ref:
+            raise BadRequest(f"cannot use external_key_ref on key of type {kind.name}")
         if kind.family is KeyFamily.RSA:
             return await self.system.run_long(versions.generate_material, kind, key_size)
         return versions.generate_material(kind, key_size)
 
     def check_type_is_readable(self, kind: KeyType) -> None:
         """Raise BadRequest if an older node of the cluster could not load a key of this type."""
-        if kind.family is KeyFamily.MLDSA and not self.view.is_format_readable(MLDSA_FORMAT):
+        if kind.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
             raise BadRequest(
                 f"a key of type {kind.name} needs storage format {MLDSA_FORMAT}, "
                 "which not all nodes of this cluster support yet: upgrade them first"

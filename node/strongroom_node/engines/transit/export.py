@@ -45,6 +45,8 @@ def _check_type(key: TransitKey, export_type: str) -> None:
         raise BadRequest(f"invalid export type: {export_type[:32]}")
     if export_type in _PRIVATE_TYPES and not key.exportable:
         raise BadRequest("private key material is not exportable")
+    if key.kind.is_external and export_type in {"encryption-key", "signing-key"}:
+        raise BadRequest("an external key never leaves its HSM or KMS")
     if export_type == "encryption-key" and not key.kind.encrypts:
         raise BadRequest("encryption not supported for the key")
     if export_type == "signing-key" and not key.kind.signs:

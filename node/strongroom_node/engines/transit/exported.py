@@ -70,7 +70,7 @@ def encode_as_backup(document: dict[str, Any]) -> bytes:
         key = msgspec.convert(document, ExportedKey)
     except msgspec.ValidationError as error:
         raise BadRequest(f"invalid key: {error}") from error
-    if key.type not in KEY_TYPES or key.kdf not in {COUNTER, HKDF}:
+    if key.type not in KEY_TYPES or KEY_TYPES[key.type].is_external or key.kdf not in {COUNTER, HKDF}:
         raise BadRequest("the key's type or key derivation function is not supported")
     first = key.min_decryption_version
     entries = {

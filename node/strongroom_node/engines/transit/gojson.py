@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, cast
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from msgspec.structs import replace
 
 from strongroom_node.engines.transit import record, versions
 from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
@@ -21,6 +22,7 @@ from strongroom_node.engines.transit.crypto.asymmetric import (
     load_private_key,
     load_public_key,
 )
+from strongroom_node.engines.transit.crypto.external import build_verifier
 from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
@@ -32,9 +34,10 @@ from strongroom_node.engines.transit.key_types import (
 from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, BackupStamp, TransitKey
 from strongroom_node.engines.transit.wrapping import check_key_type
 from strongroom_node.sdk.crypto.certificates import UNREADABLE
-from strongroom_node.sdk.crypto.keys import check_rsa_numbers
+from strongroom_node.sdk.crypto.keys import check_key_algorithm, check_rsa_numbers
 from strongroom_node.sdk.crypto.mldsa import PRIVATE_KEY_CLASSES, PUBLIC_KEY_CLASSES
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 
@@ -58,6 +61,7 @@ TYPE_NUMBERS: Final = {
     "mldsa-44": 12,
     "mldsa-65": 13,
     "mldsa-87": 14,
+    "external-key": 10000,
 }
 """OpenBao's numbers. Vault's are the same up to 9; its 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
 _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
@@ -75,7 +79,7 @@ _EMPTY_VERSION: Final[dict[str, Any]] = {
     "creation_time": 0,
     "certificate_chain": None,
 }
-VERSION_FIELDS: Final = frozenset(_EMPTY_VERSION)
+VERSION_FIELDS: Final = frozenset({*_EMPTY_VERSION, "external_key_ref"})
 POLICY_FIELDS: Final = frozenset(
     {"name", "type", "key_size", "keys", "derived", "kdf", "convergent_encryption", "convergent_version"}
     | {"latest_version", "min_decryption_version", "min_encryption_version", "min_available_version"}
@@ -157,6 +161,9 @@ def _encode_version(key: TransitKey, number: int, stored: VersionRecord) -> dict
         "certificate_chain": [encode_base64(der) for der in stored.chain] or None,
     }
     family = key.kind.family
+    if family is KeyFamily.EXTERNAL:  # OpenBao ignores the pin
+        pin = {"pinned_public_key": encode_base64(stored.public), "key_check": encode_base64(stored.key_check)}
+        return entry | pin | {"public_key": "", "external_key_ref": stored.external_key_ref}
     if family is KeyFamily.ECDSA:
         return entry | _encode_ec_numbers(stored)
     if family is KeyFamily.RSA:
@@ -289,6 +296,8 @@ def _check_derivation(
 
 
 def _read_version(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
+    if bool(entry.get("external_key_ref")) != kind.is_external:
+        raise BadRequest("the backup's external_key_ref does not match its key type")
     material = _read_material(kind, entry)
     mac = material.secret if kind.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
     if not HMAC_KEY_BYTES_MIN <= len(mac) <= HMAC_KEY_BYTES_MAX:
@@ -296,7 +305,7 @@ def _read_version(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
     if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > TEXT_BYTES_MAX:
         raise BadRequest("the backup has a certificate chain that is too long")
-    return VersionRecord(type=kind.name, secret=material.secret, public=material.public, mac=mac, chain=chain)
+    return replace(material, mac=mac, chain=chain)
 
 
 def _read_material(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
@@ -307,6 +316,8 @@ def _read_material(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
             return _read_rsa_key(kind, entry)
         case KeyFamily.ED25519:
             return _read_ed25519_key(entry)
+        case KeyFamily.EXTERNAL:
+            return _read_external_key(kind, entry)
         case KeyFamily.MLDSA:
             return _read_mldsa_key(kind, entry)
         case KeyFamily.AEAD | KeyFamily.HMAC:
@@ -328,6 +339,17 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
     if version_record.secret != secret:
         raise BadRequest("the backup has an Ed25519 key whose public and private parts do not match")
     return version_record
+
+
+def _read_external_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
+    reference = entry["external_key_ref"]
+    public, key_check = (decode_base64(entry.get(name, "")) for name in ("pinned_public_key", "key_check"))
+    if not all(map(is_name, reference.partition(":")[::2])) or max(len(public), len(key_check)) > TEXT_BYTES_MAX:
+        raise BadRequest("the backup has an invalid external key")
+    if public:
+        check_key_algorithm(public)
+        build_verifier(public)
+    return VersionRecord(type=kind.name, public=public, external_key_ref=reference, key_check=key_check)
 
 
 def _read_mldsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:

@@ -50,6 +50,8 @@ _NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imp
 
 async def _read_imported_version(engine: TransitEngine, request: Request, kind: KeyType) -> VersionRecord:
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
+    if kind.is_external:
+        raise BadRequest("unable to import keys to a policy of type external key")
     engine.check_type_is_readable(kind)
     public = request.get("public_key", "")
     if not request.has("ciphertext"):

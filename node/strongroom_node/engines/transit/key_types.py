@@ -30,6 +30,7 @@ class KeyFamily(StrEnum):
     MLDSA = "mldsa"
     RSA = "rsa"
     HMAC = "hmac"
+    EXTERNAL = "external"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,8 @@ class KeyType:
     """True if keys of this type sign and verify. Exactly these types have a public key."""
     derives: bool = False
     """True if keys of this type support derivation from a context."""
+    is_external: bool = False
+    """True if the keys stay in an HSM or a KMS. Whether one really encrypts or signs then depends on that key."""
 
     @property
     def is_rsa(self) -> bool:
@@ -89,6 +92,7 @@ def _define_mldsa_type(parameter_set: int) -> KeyType:
     return KeyType(name, KeyFamily.MLDSA, name, parameter_set=parameter_set, is_slow=True, signs=True)
 
 
+EXTERNAL_TYPE: Final = "external-key"
 KEY_TYPES: Final[dict[str, KeyType]] = {
     kind.name: kind
     for kind in (
@@ -107,6 +111,7 @@ KEY_TYPES: Final[dict[str, KeyType]] = {
         _define_mldsa_type(65),
         _define_mldsa_type(87),
         KeyType("hmac", KeyFamily.HMAC),
+        KeyType(EXTERNAL_TYPE, KeyFamily.EXTERNAL, encrypts=True, signs=True, is_external=True),
     )
 }
 KEY_TYPE_DEFAULT: Final = "aes256-gcm96"

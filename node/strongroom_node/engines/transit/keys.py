@@ -43,6 +43,7 @@ class KeySettings:
     auto_rotate: int = 0
     key_size: int = 0
     has_vault_type_name: bool = False
+    external_key_ref: str = ""
 
     def validate(self) -> "KeySettings":
         """Validate the settings and return them. Raise BadRequest if they conflict."""
@@ -53,6 +54,8 @@ class KeySettings:
             raise BadRequest(f"key derivation and convergent encryption not supported for keys of type {kind.name}")
         if self.convergent and kind.family is not KeyFamily.AEAD:
             raise BadRequest(f"convergent encryption not supported for keys of type {kind.name}")
+        if kind.is_external and self.auto_rotate:
+            raise BadRequest("cannot enable auto-rotation with external keys")
         if kind.family is KeyFamily.HMAC:
             if not HMAC_KEY_BYTES_MIN <= self.key_size <= HMAC_KEY_BYTES_MAX:
                 raise BadRequest(f"invalid key_size {self.key_size}")
@@ -107,7 +110,7 @@ def list_type_warnings(request: Request, kind: KeyType) -> list[str]:
 async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
     """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
-    stored = await engine.generate_material(settings.kind, settings.key_size)
+    stored = await engine.generate_material(settings.kind, settings.key_size, settings.external_key_ref)
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
@@ -168,6 +171,8 @@ def _describe_version(engine: TransitEngine, key: TransitKey, number: int, conte
     if not key.kind.signs:
         return key.get_creation_time(number) // MICROSECONDS
     stored = engine.read_version_record(key, number)
+    if key.kind.is_external:
+        return stored.external_key_ref
     public = format_public_key(stored)
     if key.derived:
         public = format_public_key(Ed25519Version(stored).for_context(key, context).stored) if context else ""
@@ -201,6 +206,7 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
         plaintext_backup=request.get("allow_plaintext_backup", False),
         auto_rotate=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
         key_size=request.get("key_size", 0) or (HMAC_KEY_BYTES_MIN if needs_no_size else 0),
+        external_key_ref=request.get("external_key_ref", ""),
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     ).validate()
     context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
@@ -256,11 +262,12 @@ async def _set_soft_deleted(
 
 _NAME: Final = Text("Name of the key.")
 MANAGED_KEY_FIELDS: Final = dict.fromkeys(
-    ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; the key is stored in this mount.")
+    ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; see external_key_ref.")
 )
 _HYBRID_FIELDS: Final = dict.fromkeys(
     ("hybrid_key_type_ec", "hybrid_key_type_pqc"), Ignored("It applies to hybrid key types, which are not supported.")
 )
+EXTERNAL_KEY_FIELD: Final = Text("For a key of type external-key: CONFIG:KEY below sys/external-keys/configs.")
 TYPE_NAMES: Final = (*KEY_TYPES, VAULT_MLDSA_TYPE)
 PARAMETER_SET_FIELD: Final = Text("Parameter set of a key of type ml-dsa: 44, 65 or 87.")
 
@@ -280,6 +287,7 @@ PATHS = (
             ),
             "key_size": Int("Size in bytes of a key of type hmac."),
             "context": Text("Context for which to return the derived public key, in base64.", query=True),
+            "external_key_ref": EXTERNAL_KEY_FIELD,
             **MANAGED_KEY_FIELDS,
             **_HYBRID_FIELDS,
         },

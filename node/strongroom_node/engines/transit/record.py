@@ -177,6 +177,8 @@ def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
     """
     irreversible = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
     changed: TransitKey = msgspec.structs.replace(key, **(changes | irreversible))
+    if changed.auto_rotate and key.kind.is_external:
+        raise BadRequest("auto rotate period must be disabled on external keys")
     for name, value in (("decryption", changed.min_decryption), ("encryption", changed.min_encryption)):
         if value < 0:
             raise BadRequest(f"min {name} version cannot be negative")

@@ -1,7 +1,11 @@
 """Signing, and verifying signatures and HMACs."""
 
-from functools import partial
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import cache, partial
 from typing import Final, cast
+
+from msgspec.structs import replace
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.batch import (
@@ -14,10 +18,12 @@ from strongroom_node.engines.transit.batch import (
     is_batch,
     parse_items,
     run_batch,
+    run_external_batch,
     run_job,
     run_single,
 )
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
+from strongroom_node.engines.transit.crypto.external import ExternalVersion
 from strongroom_node.engines.transit.decrypt import TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
@@ -107,6 +113,8 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     if options.is_mu and kind.family is not KeyFamily.MLDSA:
         raise BadRequest(MU_MISUSED)
     number = record.select_signing_version(key, request.fields.get("key_version", 0))
+    if kind.is_external:
+        return await _sign_externally(request, engine.open_external_version(key, number), number, options)
     version = cast("SigningVersion", engine.get_version(key, number))
     is_slow = kind.is_slow or kind.is_rsa
     if not is_batch(request):
@@ -126,7 +134,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
         items,
         prepare,
         run_job,
-        lambda message: {"key_version": 0, "error": message},
+        _build_sign_error,
         is_slow=is_slow,
     )
     for result in results:
@@ -135,7 +143,33 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     return build_batch_response(results)
 
 
-def _prepare_verify(engine: TransitEngine, key: TransitKey, options: SignatureOptions, item: VerifyItem) -> Job:
+async def _sign_externally(
+    request: Request, version: ExternalVersion, number: int, options: SignatureOptions
+) -> Response:
+    encode = encode_base64url if options.is_jws else encode_base64
+
+    async def sign_item(item: SignItem) -> Result:
+        if item.input is None:
+            raise BadRequest("missing input")
+        signature = await version.sign(_decode_item(item)[0], options)
+        return {"signature": join_versioned(number, encode(signature)), "key_version": number}
+
+    if not is_batch(request):
+        return Response(data=await sign_item(SignItem(input=request.fields.get("input", ""))))
+    results, _ = await run_external_batch(parse_items(request, SignItem), sign_item, _build_sign_error)
+    return build_batch_response(results)
+
+
+def _build_sign_error(message: str) -> Result:
+    return {"key_version": 0, "error": message}
+
+
+def _build_verify_error(message: str) -> Result:
+    return {"valid": False, "error": message}
+
+
+def _parse_signature(key: TransitKey, item: VerifyItem) -> tuple[int, str]:
+    """Return the version and the body of a signature that the key may verify. Raises BadRequest."""
     if not key.kind.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
     number, body = split_versioned(item.signature or "", "signature")
@@ -143,7 +177,35 @@ def _prepare_verify(engine: TransitEngine, key: TransitKey, options: SignatureOp
         raise BadRequest("invalid signature: version is too new")
     if not record.may_decrypt_or_verify(key, number):
         raise BadRequest(TOO_OLD)
+    return number, body
+
+
+def _prepare_verify(engine: TransitEngine, key: TransitKey, options: SignatureOptions, item: VerifyItem) -> Job:
+    number, body = _parse_signature(key, item)
     return partial(_verify_item, key, cast("SigningVersion", engine.get_version(key, number)), body, options, item)
+
+
+def _create_external_verifier(
+    engine: TransitEngine, key: TransitKey, options: SignatureOptions
+) -> Callable[[VerifyItem], Awaitable[Result]]:
+    """Return a function that verifies an item with the public half of an external key."""
+    open_version = cache(partial(engine.open_external_version, key))
+
+    async def verify_item(item: VerifyItem) -> Result:
+        if item.input is None:
+            raise BadRequest("missing input")
+        number, body = _parse_signature(key, item)
+        verifier = await open_version(number).load_verifier()
+        job = partial(_verify_item, key, verifier, body, options, item)
+        result = await engine.system.run_blocking(job)
+        if options.is_jws and not result["valid"] and verifier.kind.curve and not open_version(number).is_pinned:
+            with suppress(BadRequest):  # OpenBao leaves the signature of an external key in DER
+                der = encode_base64(decode_base64url(body))
+                job = partial(_verify_item, key, verifier, der, replace(options, is_jws=False), item)
+                result = await engine.system.run_blocking(job)
+        return result
+
+    return verify_item
 
 
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
@@ -158,6 +220,9 @@ async def verify(engine: TransitEngine, request: Request) -> Response | None:
     if item.signature is None and item.hmac is None:
         raise BadRequest("neither a 'signature' nor an 'hmac' were given to verify")
     key = engine.require_usable_key(fields["name"], "signature verification key not found")
+    if item.signature is not None and key.kind.is_external:
+        verify_item = _create_external_verifier(engine, key, options)
+        return Response(data=await verify_item(replace(item, input=item.input or "")))
     if item.signature is not None:
         job = _prepare_verify(engine, key, options, item)
         return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_slow))
@@ -180,6 +245,9 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
             return _prepare_verify(engine, key, options, item)
         return prepare_verify_mac(engine, key, algorithm, item.input, item.hmac or "")
 
+    if has_signatures and key.kind.is_external:
+        verify_item = _create_external_verifier(engine, key, options)
+        return build_batch_response((await run_external_batch(items, verify_item, _build_verify_error))[0])
     if has_signatures:
         results, _ = await run_batch(
             engine,
@@ -187,7 +255,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
             items,
             prepare,
             run_job,
-            lambda message: {"valid": False, "error": message},
+            _build_verify_error,
             is_slow=key.kind.is_slow,
         )
         return build_batch_response(results)

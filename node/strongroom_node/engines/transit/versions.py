@@ -28,6 +28,7 @@ _CLASSES: Final[dict[KeyFamily, type[KeyVersion]]] = {
     KeyFamily.MLDSA: MLDSAVersion,
     KeyFamily.RSA: RSAVersion,
     KeyFamily.HMAC: KeyVersion,
+    KeyFamily.EXTERNAL: KeyVersion,
 }
 
 
@@ -49,6 +50,8 @@ def generate_material(kind: KeyType, key_size: int) -> VersionRecord:
             return build_private_key_record(kind, ec.generate_private_key(kind.curve))
         case KeyFamily.MLDSA:
             return build_private_key_record(kind, PRIVATE_KEY_CLASSES[kind.parameter_set].generate())
+        case KeyFamily.EXTERNAL:
+            raise ValueError("an external key is not generated here")
         case KeyFamily.RSA:
             return build_private_key_record(kind, rsa.generate_private_key(PUBLIC_EXPONENT, kind.bits))
 

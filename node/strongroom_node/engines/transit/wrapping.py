@@ -207,7 +207,7 @@ async def export_wrapped(engine: TransitEngine, request: Request) -> Response | 
     key = engine.require_usable_key(fields["source"], "no such source key for export")
     if target.kind.family is not KeyFamily.RSA:
         raise BadRequest(f"key wrapping is not supported for key type {target.type}")
-    if not key.exportable:
+    if not key.exportable or key.kind.is_external:
         raise BadRequest("key is not exportable")
     public = cast(
         "rsa.RSAPublicKey", cast("RSAVersion", engine.get_version(target, target.latest_version)).get_public_key()

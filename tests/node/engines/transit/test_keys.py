@@ -45,7 +45,9 @@ async def test_creating_an_existing_key_changes_nothing_and_warns(transit):
 
 
 @pytest.mark.parametrize(
-    "kind", [kind for kind in KEY_TYPES.values() if kind.family is not KeyFamily.RSA], ids=lambda k: k.name
+    "kind",
+    [kind for kind in KEY_TYPES.values() if kind.family not in {KeyFamily.RSA, KeyFamily.EXTERNAL}],
+    ids=lambda k: k.name,
 )
 async def test_every_key_type_can_be_created(transit, kind):
     data = await transit.key(type=kind.name, **({"key_size": 64} if kind.name == "hmac" else {}))

@@ -40,6 +40,9 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     public: bytes = b""
     mac: bytes = b""
     chain: tuple[bytes, ...] = ()
+    external_key_ref: str = ""
+    key_check: bytes = b""
+    """For a symmetric external key: a ciphertext that only this key decrypts."""
 
     def __repr__(self) -> str:
         """Omit the key material."""
