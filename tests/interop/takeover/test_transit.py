@@ -8,6 +8,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding
+from support.servers.transit_server import running_transit_server
 from support.takeover.estates import estate
 from support.takeover.reads import assert_identical_reads, record_reads
 
@@ -142,3 +143,36 @@ def test_key_that_was_wrapped_for_the_old_server_can_be_imported(server, keys):
 
 def test_report_names_convergent_keys(server, keys):
     assert server.is_reference or list(server.list_omitted("transit/", "changed")) == ["transit/keys/convergent"]
+
+
+@estate(products=("openbao",))
+def external_keys(source):
+    remote = source.enter(running_transit_server("openbao"))
+    remote.request("POST", "sys/mounts/transit", {"type": "transit"})
+    source.post("sys/mounts/hsm", type="transit")
+    config = "sys/external-keys/configs/remote"
+    source.post(config, plugin="transit", address=remote.address, token=remote.token)
+    for name, key_type in (("aes", "aes256-gcm96"), ("ec", "ecdsa-p256")):
+        remote.request("POST", f"transit/keys/{name}", {"type": key_type})
+        source.post(f"{config}/keys/{name}", name=name, version=1)
+        source.post(f"{config}/keys/{name}/grants/hsm")
+        source.post(f"hsm/keys/{name}", type="external-key", external_key_ref=f"remote:{name}")
+    source.post(f"{config}/keys/ec/grants/later")
+    ciphertext = source.post("hsm/encrypt/aes", plaintext=MESSAGE, associated_data=CONTEXT)["data"]["ciphertext"]
+    checks = [("hsm/decrypt/aes", {"ciphertext": ciphertext, "associated_data": CONTEXT}, {"plaintext": MESSAGE})]
+    for form in ("asn1", "jws"):
+        body = {"input": MESSAGE, "marshaling_algorithm": form}
+        signature = source.post("hsm/sign/ec", **body)["data"]["signature"]
+        checks.append(("hsm/verify/ec", body | {"signature": signature}, {"valid": True}))
+    reads = record_reads(source, "hsm", ["keys/aes", "keys/ec"])
+    return {"checks": checks, "reads": reads | record_reads(source, config, ["keys/aes"])}
+
+
+def test_external_keys_work_with_their_grants(server, external_keys):
+    assert_identical_reads(server, external_keys["reads"])
+    assert server.list_omitted("sys/external-keys/") == server.list_omitted("hsm/") == {}
+    run_checks(server, external_keys["checks"])
+    assert server.post("hsm/sign/ec", input=MESSAGE)
+    server.post("sys/mounts/later", type="transit")
+    status = server.status("POST", "later/keys/k", type="external-key", external_key_ref="remote:ec")
+    assert status == (200 if server.is_reference else 400)

@@ -51,6 +51,7 @@ STEPS: Final = (
     "identity.groups:convert_memberships",
     "identity.mfa:discard_unused_seeds",
     "core.mounts:convert_mounts",
+    "core.external_keys:convert_external_keys",
     "core.quotas:convert_quotas",
     "core.lockouts:convert_lockouts",
     "tokens.step:convert_tokens",
