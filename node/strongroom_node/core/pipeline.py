@@ -363,7 +363,13 @@ class Pipeline:
 
 def _filter_response_headers(response: Response, allowed: tuple[str, ...]) -> None:
     """Remove the response headers that the mount does not allow. Last-Modified and our own always pass."""
-    names = {WARNING_HEADER.lower(), APPROVAL_HEADER.lower(), "last-modified", *(name.lower() for name in allowed)}
+    names = {
+        WARNING_HEADER.lower(),
+        APPROVAL_HEADER.lower(),
+        "last-modified",
+        "x-frame-options",
+        *(name.lower() for name in allowed),
+    }
     headers = response.headers
     if (raw := response.raw) is not None and raw.headers:
         headers = {**raw.headers, **headers}

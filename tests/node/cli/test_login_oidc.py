@@ -3,6 +3,7 @@
 import os
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import hvac
 import pytest
@@ -11,6 +12,7 @@ from support.servers.server import Server, free_port
 
 from strongroom_node.cli.commands import login_oidc
 
+POLL_FAILURES = (("authorization_pending", 400), ("slow_down", 400), ("no active Vault instance found", 503))
 BROWSER = """#!{python}
 import ssl, sys, urllib.error, urllib.parse, urllib.request
 trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile={authority!r}))
@@ -103,3 +105,17 @@ def test_form_post_callback_is_forwarded_to_the_server(strongroom, vault, tmp_pa
     }
     assert "id_token" not in login_request.path
     assert auth_url_request.json["client_nonce"] in login_request.path
+
+
+def test_device_login_polls_until_the_server_issues_a_token(strongroom, vault, monkeypatch) -> None:
+    started = {"auth_url": "https://id.example/", "user_code": "AB-CD", "state": "s", "poll_interval": "2"}
+    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": started})
+    for text, status in POLL_FAILURES:
+        vault.answer("PUT", "auth/oidc/oidc/poll", {"errors": [text]}, status)
+    vault.answer("PUT", "auth/oidc/oidc/poll", {"auth": {"client_token": "t"}})
+    intervals = []
+    monkeypatch.setattr(login_oidc, "time", SimpleNamespace(sleep=intervals.append, monotonic=lambda: 0.0))
+    words = ("login", "-method=oidc", "-token-only", "callbackmode=device", "skip_browser=true")
+    outcome = strongroom(*words, VAULT_MAX_RETRIES="0")
+    assert (outcome.code, outcome.out.strip(), intervals) == (0, "t", [2, 2, 7, 7]), outcome.err
+    assert "Your code is AB-CD." in outcome.err

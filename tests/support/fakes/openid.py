@@ -20,6 +20,7 @@ from authlib.oauth2.rfc6749 import AuthorizationCodeMixin, ClientMixin, TokenMix
 from authlib.oauth2.rfc6749.grants import AuthorizationCodeGrant
 from authlib.oauth2.rfc6750 import BearerTokenValidator
 from authlib.oauth2.rfc7636 import CodeChallenge
+from authlib.oauth2.rfc8628 import DeviceAuthorizationEndpoint, DeviceCodeGrant, DeviceCredentialDict
 from authlib.oidc.core import OpenIDCode, UserInfo
 from flask import Flask, jsonify, request
 from joserfc import jwt
@@ -49,7 +50,7 @@ class _Client(ClientMixin):
         return response_type == "code"
 
     def check_grant_type(self, grant_type):
-        return grant_type == "authorization_code"
+        return grant_type in {"authorization_code", DeviceCodeGrant.GRANT_TYPE}
 
 
 @dataclass
@@ -119,6 +120,10 @@ class OpenIDProvider:
         self.takes_codes_twice = False
         self.asked: list[str] = []
         self.codes: dict[str, _Code] = {}
+        self.devices: dict[str, DeviceCredentialDict] = {}
+        self.decisions: dict[str, bool] = {}
+        """Whether the user has allowed or denied each user code."""
+        self.demands_slow_down = False
         self.tokens: dict[str, _Token] = {}
         self.authority = trustme.CA()
         self.certificate = self.authority.cert_pem.bytes().decode()
@@ -193,6 +198,7 @@ class OpenIDProvider:
 
         server = AuthorizationServer(app, lambda name: _Client() if name == CLIENT_ID else None, save)
         server.register_grant(Grant, [Code(require_nonce=True), CodeChallenge(required=True)])
+        self._add_device_flow(app, server)
         protect = ResourceProtector()
         protect.register_token_validator(Bearer())
 
@@ -203,6 +209,7 @@ class OpenIDProvider:
         @app.get("/.well-known/openid-configuration")
         def document():
             names = {"authorization": "authorize", "token": "token", "userinfo": "userinfo"}
+            names["device_authorization"] = "device"
             endpoints = {f"{name}_endpoint": f"{provider.address}/{path}" for name, path in names.items()}
             said = {"issuer": provider.address, "jwks_uri": f"{provider.address}/jwks", **endpoints}
             return jsonify({**said, **provider.document})
@@ -225,6 +232,45 @@ class OpenIDProvider:
             return jsonify({"sub": provider.user["sub"], **provider.more})
 
         return app
+
+    def _add_device_flow(self, app: Flask, server: AuthorizationServer) -> None:
+        provider = self
+
+        class Endpoint(DeviceAuthorizationEndpoint):
+            def get_verification_uri(self):
+                return f"{provider.address}/activate"
+
+            def save_device_credential(self, client_id, scope, data):
+                expires_at = time.time() + data["expires_in"]
+                credential = DeviceCredentialDict(data, client_id=client_id, scope=scope, expires_at=expires_at)
+                provider.devices[data["device_code"]] = credential
+
+        class Grant(DeviceCodeGrant):
+            def query_device_credential(self, device_code):
+                return provider.devices.get(device_code)
+
+            def query_user_grant(self, user_code):
+                return (provider.user, provider.decisions[user_code]) if user_code in provider.decisions else None
+
+            def should_slow_down(self, credential):
+                return provider.demands_slow_down
+
+            def create_token_response(self):
+                status, token, headers = super().create_token_response()
+                id_token = provider.sign(**{"aud": CLIENT_ID, **provider.user, **provider.claims})
+                return status, {**token, "id_token": id_token}, headers
+
+        server.register_endpoint(Endpoint)
+        server.register_grant(Grant)
+
+        @app.post("/device")
+        def device():
+            return server.create_endpoint_response(Endpoint.ENDPOINT_NAME)
+
+        @app.get("/activate")
+        def activate():
+            provider.decisions[request.args["user_code"]] = True
+            return "activated"
 
 
 class _NoRedirects(urllib.request.HTTPErrorProcessor):

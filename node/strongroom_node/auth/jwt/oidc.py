@@ -1,34 +1,23 @@
-"""OIDC login: the authorization URL and the callback.
+"""The paths of an OIDC login, and the `client` callback mode, in which the client relays the provider's redirect."""
 
-Section numbers refer to OpenID Connect Core 1.0.
-"""
-
-import hmac
 from dataclasses import replace
 from hashlib import sha256
 from typing import Any, Final
 from urllib.parse import urlencode
 
+import msgspec
 import structlog
 
-from strongroom_node.auth.jwt import claims, state
-from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
-from strongroom_node.auth.jwt.record import Role
-from strongroom_node.auth.jwt.state import OAuthState
+from strongroom_node.auth.jwt import exchange, polling, state
+from strongroom_node.auth.jwt.engine import JWTEngine
+from strongroom_node.auth.jwt.record import CLIENT, DEVICE, DIRECT
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.sdk.web import WebFailed
 from strongroom_node.sdk.web.redirects import matches_redirect_uri
-
-FAILED: Final = "Vault login failed."
-UNVERIFIED: Final = "Token verification failed."
-"""Vault's browser pages match these strings."""
-EXPIRED: Final = f"{FAILED} Expired or missing OAuth state."
 
 _log = structlog.get_logger("jwt")
 
@@ -40,7 +29,13 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     if not config.oidc_client_id:
         raise BadRequest("OIDC login is not configured for this mount")
     name, role = engine.require_login_role(request)
-    redirect_uri = str(request.get("redirect_uri", ""))
+    redirect_uri, client_nonce = str(request.get("redirect_uri", "")), str(request.get("client_nonce", ""))
+    if role.callback_mode != CLIENT and not client_nonce:  # or anyone who saw the state could poll for the token
+        raise BadRequest("missing client_nonce")
+    now = engine.system.now()
+    if role.role_type == "oidc" and role.callback_mode == DEVICE:
+        pending_login = state.create_state(config.state_key, name, "", client_nonce, now, DEVICE)
+        return await polling.start_device_login(issuer, pending_login, role)
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
     if role.role_type != "oidc" or not any(
@@ -49,17 +44,21 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         _log.warning("oidc login rejected: invalid role or redirect_uri", role=name, mount=engine.mount.path)
         return Response(data={"auth_url": ""})
     metadata = await issuer.metadata.get()
-    pending_login = state.create_state(
-        config.state_key, name, redirect_uri, str(request.get("client_nonce", "")), engine.system.now()
-    )
+    pending_login = state.create_state(config.state_key, name, redirect_uri, client_nonce, now, role.callback_mode)
+    data: dict[str, Any] = {}
+    if role.callback_mode == DIRECT:
+        pending_login = msgspec.structs.replace(pending_login, client_address=request.remote_address)
+        data = polling.describe_polling(issuer, pending_login, role.poll_interval)
     parameters = {
         "client_id": config.oidc_client_id,
-        "code_challenge": encode_base64url(sha256(_derive_pkce_verifier(issuer, pending_login).encode()).digest()),
+        "code_challenge": encode_base64url(
+            sha256(exchange.derive_pkce_verifier(issuer, pending_login).encode()).digest()
+        ),
         "code_challenge_method": "S256",
-        "nonce": _derive_nonce(issuer, pending_login),
+        "nonce": exchange.derive_nonce(issuer, pending_login),
         "redirect_uri": redirect_uri,
         "response_type": " ".join(config.oidc_response_types) or "code",
-        "scope": " ".join(dict.fromkeys(("openid", *role.oidc_scopes))),
+        "scope": role.scope,
         "state": state.encode_state(config.state_key, pending_login),
     }
     if role.max_age:
@@ -67,36 +66,24 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     if config.oidc_response_mode == "form_post":
         parameters["response_mode"] = "form_post"
     separator = "&" if "?" in metadata.authorization_endpoint else "?"
-    return Response(data={"auth_url": f"{metadata.authorization_endpoint}{separator}{urlencode(parameters)}"})
+    return Response(data={**data, "auth_url": f"{metadata.authorization_endpoint}{separator}{urlencode(parameters)}"})
 
 
 async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a login from the provider's redirect. Each state can be used only once."""
+    if _is_direct(engine, request):
+        return await polling.handle_direct_callback(engine, request)
     issuer = engine.require_issuer()
-    pending_login, role = _load_login_state_and_role(engine, issuer, request)
-    presented_nonce = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
-    nonce_hash = state.derive_secret(issuer.config.state_key, "client", presented_nonce)
-    if pending_login.client_nonce and not hmac.compare_digest(pending_login.client_nonce, nonce_hash):
-        raise BadRequest("invalid client_nonce")
-    async with issuer.exchanges:
-        id_claims, access_token = await _redeem_code(engine, issuer, pending_login, role, str(request.get("code", "")))
-    id_claims = await issuer.extend_claims(id_claims, role, access_token, is_callers_token=False)
-    engine.require_unchanged(issuer, pending_login.role, role)
-    if role.verbose_oidc_logging:
-        _log.debug("claims of an oidc login", role=pending_login.role, names=sorted(id_claims))
-    login = claims.build_login(id_claims, pending_login.role, role, issuer.config.provider)
-    with engine.view.transaction() as tx:
-        if not state.mark_completed(tx, pending_login):
-            raise BadRequest(EXPIRED)
-    await tx.commit()
-    return Response(login=login)
+    pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
+    exchange.require_client(issuer, pending_login, role, request)
+    posted_token = (engine.view.get(pending_login.storage_key) or b"").decode()
+    login = await exchange.redeem_code(engine, issuer, pending_login, role, request.get("code", ""), posted_token)
+    return await exchange.complete_login(engine, pending_login, login)
 
 
 def resolve_login_role(engine: JWTEngine, request: Request) -> str:
     """Return the name of a login's role: from the state in a callback, otherwise the requested or default role."""
-    pending_login = None
-    if text := str(request.get("state", "")):
-        pending_login = state.decode_state(engine.require_issuer().config.state_key, text, engine.system.now())
+    pending_login = exchange.find_state(engine, request) if request.get("state", "") else None
     return engine.resolve_role_name(request) if pending_login is None else pending_login.role
 
 
@@ -105,10 +92,14 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     issuer = engine.require_issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
-    pending_login, role = _load_login_state_and_role(engine, issuer, request)
+    if _is_direct(engine, request):
+        return await polling.handle_direct_callback(engine, request)
+    pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
+    if not role.token.allows_address(request.remote_address):
+        raise PermissionDenied
     token = str(request.get("id_token", ""))
     if token:
-        await _verify_id_token(engine, issuer, pending_login, role, token)
+        await exchange.verify_id_token(engine, issuer, pending_login, role, token)
         with engine.view.transaction() as tx:
             if tx.get(pending_login.storage_key) is None:
                 tx.put(pending_login.storage_key, token.encode())
@@ -116,80 +107,9 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     return Response(raw=EncodedResponse(200, b"Return to your terminal to finish the login.\n", "text/plain"))
 
 
-def _load_login_state_and_role(engine: JWTEngine, issuer: TokenIssuer, request: Request) -> tuple[OAuthState, Role]:
-    """Return the state and role of the login that a request continues.
-
-    Raises BadRequest for an invalid state or role, or PermissionDenied for an address outside the bound CIDRs.
-    """
-    pending_login = state.decode_state(issuer.config.state_key, str(request.get("state", "")), engine.system.now())
-    if pending_login is None or engine.view.get(pending_login.storage_key) == b"":
-        raise BadRequest(EXPIRED)
-    role = engine.get_role(pending_login.role)
-    if role is None or role.role_type != "oidc":
-        raise BadRequest(f"{FAILED} Role could not be found")
-    if not role.token.allows_address(request.remote_address):
-        raise PermissionDenied
-    return pending_login, role
-
-
-async def _redeem_code(
-    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, code: str
-) -> tuple[Claims, str]:
-    """Return the user's claims and access token for a code, or only claims for a posted ID token. Raises BadRequest."""
-    if not code:
-        posted_token = engine.view.get(pending_login.storage_key)
-        if not posted_token:
-            raise BadRequest(f"{FAILED} No code or id_token received.")
-        return await _verify_id_token(engine, issuer, pending_login, role, posted_token.decode()), ""
-    metadata = await issuer.metadata.get()
-    try:
-        response = await issuer.provider.exchange_code(
-            metadata, code, pending_login.redirect_uri, _derive_pkce_verifier(issuer, pending_login)
-        )
-    except WebFailed as error:
-        raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
-    id_claims = await _verify_id_token(engine, issuer, pending_login, role, str(response.get("id_token", "")))
-    access_token = str(response.get("access_token") or "")
-    if not metadata.userinfo_endpoint or not access_token:
-        return id_claims, access_token
-    try:
-        userinfo = await issuer.provider.fetch_userinfo(metadata, access_token)
-    except WebFailed as error:
-        _log.warning(
-            "oidc userinfo request failed; using only the ID token's claims", mount=engine.mount.path, reason=str(error)
-        )
-        return id_claims, access_token
-    return (
-        {**id_claims, **userinfo} if userinfo.get("sub") == id_claims.get("sub") else id_claims
-    ), access_token  # section 5.3.2
-
-
-async def _verify_id_token(
-    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, token: str
-) -> dict[str, Any]:
-    """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
-    if not token:
-        raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
-    id_claims = await issuer.verify_token(token, ("RS256",))
-    client_id, now = issuer.config.oidc_client_id, engine.system.now()
-    metadata = await issuer.metadata.get()
-    claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client_id,)), role, now)
-    if role.bound_audiences and not set(role.bound_audiences) & set(read_audiences(id_claims)):
-        raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
-    if id_claims.get("azp", client_id) != client_id:
-        raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
-    if not hmac.compare_digest(str(id_claims.pop("nonce", "")).encode(), _derive_nonce(issuer, pending_login).encode()):
-        raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
-    claims.check_auth_age(id_claims, role, now)
-    return id_claims
-
-
-def _derive_nonce(issuer: TokenIssuer, pending_login: OAuthState) -> str:
-    return state.derive_secret(issuer.config.state_key, "nonce", pending_login.id)
-
-
-def _derive_pkce_verifier(issuer: TokenIssuer, pending_login: OAuthState) -> str:
-    return state.derive_secret(issuer.config.state_key, "verifier", pending_login.id)
+def _is_direct(engine: JWTEngine, request: Request) -> bool:
+    pending_login = exchange.find_state(engine, request)
+    return pending_login is not None and pending_login.callback_mode == DIRECT
 
 
 async def run_periodic_cleanup(engine: JWTEngine) -> float:
@@ -203,6 +123,8 @@ _STATE_FIELDS: Final[dict[str, Field]] = {
     "id_token": Text("The provider's ID token, in the implicit flow.", secret=True),
     "client_nonce": Text("The client_nonce that was passed to auth_url.", secret=True),
     "nonce": Text("Ignored: some clients send the nonce of the authorization URL."),
+    "error": Text("The provider's error code, in the direct callback mode."),
+    "confirmation": Text("Set by the page on which the user confirms a login in the direct callback mode."),
 }
 
 PATHS = (
@@ -236,5 +158,16 @@ PATHS = (
         where=Where.ACTIVE,
         side_effects=True,
         help="Complete an OIDC login with the provider's response.",
+    ),
+    Path(
+        "oidc/poll",
+        fields={
+            "state": Text("The state that auth_url returned.", secret=True),
+            "client_nonce": _STATE_FIELDS["client_nonce"],
+        },
+        update=polling.poll,
+        unauthenticated=True,
+        where=Where.ACTIVE,
+        help="Complete an OIDC login in the direct or device callback mode.",
     ),
 )

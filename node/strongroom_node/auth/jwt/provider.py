@@ -1,7 +1,8 @@
-"""Requests to an OIDC provider: discovery, JWKS, code exchange and UserInfo."""
+"""Requests to an OIDC provider: discovery, JWKS, code exchange, the device flow and UserInfo."""
 
 import ssl
 from base64 import b64encode
+from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
@@ -11,9 +12,14 @@ from joserfc.jwk import Key
 from strongroom_node.auth.jwt.record import Config
 from strongroom_node.sdk.jwt.jws import parse_jwks
 from strongroom_node.sdk.jwt.provider import request_json
-from strongroom_node.sdk.web import WebFailed, create_tls_context
+from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 
 WELL_KNOWN: Final = "/.well-known/openid-configuration"
+
+DEVICE_CODE_BYTES_MAX: Final = 4096
+"""It must fit in an OAuth state. The longest known, Entra ID's, have about 1,000."""
+
+_DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
 
 
 class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,6 +31,29 @@ class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
     token_endpoint: str = ""
     userinfo_endpoint: str = ""
     token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
+    device_authorization_endpoint: str = ""
+
+
+class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
+    """The response to a device authorization request (RFC 8628, section 3.2). Google writes `url` for `uri`."""
+
+    device_code: str
+    user_code: str
+    verification_uri: str = ""
+    verification_uri_complete: str = ""
+    verification_url: str = ""
+    verification_url_complete: str = ""
+    interval: int = 0
+
+    @property
+    def url(self) -> str:
+        """Return the address that the user opens, preferably one that contains the user code."""
+        complete_url = self.verification_uri_complete or self.verification_url_complete
+        return complete_url or self.verification_uri or self.verification_url
+
+    def __repr__(self) -> str:
+        """Omit the codes."""
+        return "<DeviceAuthorization>"
 
 
 class ProviderClient:
@@ -69,21 +98,41 @@ class ProviderClient:
         self, metadata: DiscoveryDocument, code: str, redirect_uri: str, verifier: str
     ) -> dict[str, Any]:
         """Exchange an authorization code for tokens (RFC 6749, section 4.1.3, with PKCE from RFC 7636)."""
-        config = self._config
         form = {
             "grant_type": "authorization_code",
             "code": code,
             "redirect_uri": redirect_uri,
             "code_verifier": verifier,
         }
-        headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
-        if "client_secret_basic" in metadata.token_endpoint_auth_methods_supported:
-            pair = ":".join(quote(text, safe="") for text in (config.oidc_client_id, config.oidc_client_secret))
-            headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
-        else:
-            form |= {"client_id": config.oidc_client_id, "client_secret": config.oidc_client_secret}
-        document = await self._fetch_json("POST", metadata.token_endpoint, headers, urlencode(form).encode())
+        document = await self._fetch_json("POST", metadata.token_endpoint, *self._encode_form(metadata, form))
         return document if isinstance(document, dict) else {}
+
+    async def authorize_device(self, metadata: DiscoveryDocument, scope: str) -> DeviceAuthorization:
+        """Request a device code, and the code and address for the user (RFC 8628, section 3.1)."""
+        headers, body = self._encode_form(metadata, {"client_id": self._config.oidc_client_id, "scope": scope})
+        document = await self._fetch_json("POST", metadata.device_authorization_endpoint, headers, body)
+        try:
+            device = msgspec.convert(document, DeviceAuthorization, strict=False)
+        except msgspec.ValidationError:
+            raise WebFailed("the response is not a device authorization") from None
+        # Clients print both to a terminal, and open the address.
+        is_safe = device.url.startswith(("https://", "http://")) and (device.url + device.user_code).isprintable()
+        if not is_safe or len(device.device_code.encode()) > DEVICE_CODE_BYTES_MAX:
+            raise WebFailed("the device authorization has an invalid address or code")
+        return device
+
+    async def poll_device(self, metadata: DiscoveryDocument, device_code: str) -> dict[str, Any]:
+        """Return the tokens for a device code, or a document with `error` (RFC 8628, section 3.5)."""
+        form = {"client_id": self._config.oidc_client_id, "device_code": device_code, "grant_type": _DEVICE_GRANT}
+        headers, body = self._encode_form(metadata, form)
+        response = await send_request(
+            "POST", metadata.token_endpoint, named_by=self._discovery_url, headers=headers, body=body, tls=self.tls
+        )
+        # Providers differ in the status that they send with an error: Google's for a pending login is 428.
+        document = response.json() if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
+        if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
+            raise WebFailed(f"the provider returned status {response.status}")
+        return document
 
     async def fetch_userinfo(self, metadata: DiscoveryDocument, access_token: str) -> dict[str, Any]:
         """Fetch the user's claims from the UserInfo endpoint."""
@@ -91,6 +140,17 @@ class ProviderClient:
             "GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"}
         )
         return document if isinstance(document, dict) else {}
+
+    def _encode_form(self, metadata: DiscoveryDocument, form: dict[str, str]) -> tuple[dict[str, str], bytes]:
+        """Return the headers and the body of a form that is sent with the client's credentials."""
+        config = self._config
+        headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
+        if "client_secret_basic" in metadata.token_endpoint_auth_methods_supported:
+            pair = ":".join(quote(text, safe="") for text in (config.oidc_client_id, config.oidc_client_secret))
+            headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
+        else:
+            form = form | {"client_id": config.oidc_client_id, "client_secret": config.oidc_client_secret}
+        return headers, urlencode(form).encode()
 
     async def _fetch_json(
         self, method: str, url: str, headers: dict[str, str] | None = None, body: bytes | None = None

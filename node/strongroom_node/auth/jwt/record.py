@@ -7,6 +7,11 @@ import msgspec
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
+CLIENT: Final = "client"
+DIRECT: Final = "direct"
+DEVICE: Final = "device"
+"""The callback modes: the provider redirects the browser to the client, to the server, or nowhere."""
+
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The source of signing keys, and the OIDC client credentials.
@@ -73,6 +78,14 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     user_claim_json_pointer: bool = False
     verbose_oidc_logging: bool = False
     token: TokenParams = TokenParams()
+    callback_mode: str = CLIENT
+    poll_interval: int = 0
+    oidc_disable_confirmation: bool = False
+
+    @property
+    def scope(self) -> str:
+        """Return the OAuth `scope` parameter."""
+        return " ".join(dict.fromkeys(("openid", *self.oidc_scopes)))
 
 
 CONFIG: Final = Records("config", Config)

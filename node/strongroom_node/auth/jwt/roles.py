@@ -5,9 +5,10 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.jwt.engine import JWTEngine
-from strongroom_node.auth.jwt.record import ROLES, Role
+from strongroom_node.auth.jwt.record import CLIENT, DEVICE, DIRECT, ROLES, Role
+from strongroom_node.auth.jwt.state import STATE_TTL_SECONDS
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, KeyValue, Map, Name, SignedDuration, StringList, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map, Name, SignedDuration, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -18,6 +19,9 @@ VERBOSE: Final = (
     "information may be present in OIDC responses."
 )
 
+_FORMAT: Final = 4
+"""An older node ignores `callback_mode`, and drops it when it updates the role."""
+
 _LEEWAY: Final = "Seconds for which a token is valid {}; 0 for 150, negative for none."
 _FIELDS: Final[dict[str, Field]] = {
     "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port."),
@@ -25,13 +29,16 @@ _FIELDS: Final[dict[str, Field]] = {
     "bound_claims": Map("Claims, by name or JSON pointer, and the value or list of values that each must have."),
     "bound_claims_type": Text("string, or glob to treat * in the values as a wildcard.", default="string"),
     "bound_subject": Text("Required value of the sub claim."),
+    "callback_mode": Text("client, direct or device. A write that omits this field resets it to client."),
     "claim_mappings": KeyValue("Map from claims to the metadata keys that they are copied to."),
     "clock_skew_leeway": SignedDuration("Allowed clock skew; 0 for 60 seconds, negative for none."),
     "expiration_leeway": SignedDuration(_LEEWAY.format("after its start if it has no exp claim")),
     "groups_claim": Text("The claim with the names of the user's groups."),
     "max_age": Duration("Maximum time since the user authenticated with the provider; 0 for no limit."),
     "not_before_leeway": SignedDuration(_LEEWAY.format("before its expiry if it has no start time")),
+    "oidc_disable_confirmation": Bool("Skip the confirmation page of the direct mode. Reset if a write omits it."),
     "oidc_scopes": StringList("Scopes to request in addition to openid."),
+    "poll_interval": Int("Seconds between the polls of a direct or device login; 0 for the provider's, or 5."),
     "user_claim": Text("The claim that identifies the user."),
     "user_claim_json_pointer": Bool("Whether user_claim is a JSON pointer."),
     "verbose_oidc_logging": Bool("Log the names of received claims at debug level."),
@@ -46,11 +53,18 @@ def _describe_role(role: Role) -> dict[str, Any]:
     data: dict[str, Any] = {"role_type": role.role_type, **{name: getattr(role, name) for name in _FIELDS}}
     data |= {name: data[name] or None for name in _NULL_IF_EMPTY}
     data |= {name: int(data[name]) for name in _DURATIONS}
+    if not role.poll_interval:
+        del data["poll_interval"]
     return {**data, **role.token.describe()}
 
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
+    if request.get("callback_mode") in {DIRECT, DEVICE} and not engine.view.is_format_readable(_FORMAT):
+        raise BadRequest(
+            f"this callback_mode needs storage format {_FORMAT}, which not all nodes of this cluster support yet:"
+            " upgrade them first"
+        )
     role = await ROLES.change(engine, request, update_role)
     return Response(warnings=[VERBOSE]) if role.verbose_oidc_logging else None
 
@@ -58,13 +72,20 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
 def update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     role = before or Role(role_type="", user_claim="")
-    role = apply_request_fields(role, request, role_type=request.get("role_type") or "oidc")
+    role = apply_request_fields(
+        role,
+        request,
+        role_type=request.get("role_type") or "oidc",
+        callback_mode=request.get("callback_mode") or CLIENT,
+        oidc_disable_confirmation=bool(request.get("oidc_disable_confirmation")),
+    )
     if not role.user_claim:
         raise BadRequest("a user claim must be defined on the role")
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token))
     if role.role_type not in {"jwt", "oidc"}:
         raise BadRequest("invalid 'role_type': must be jwt or oidc")
-    if role.role_type == "oidc" and not role.allowed_redirect_uris:
+    _check_callback(role)
+    if role.role_type == "oidc" and role.callback_mode != DEVICE and not role.allowed_redirect_uris:
         raise BadRequest("'allowed_redirect_uris' must be set if 'role_type' is 'oidc' or unspecified.")
     if role.role_type == "jwt" and not (
         role.bound_audiences or role.bound_subject or role.bound_claims or role.token.bound_cidrs
@@ -72,6 +93,15 @@ def update_role(before: Role | None, request: Request) -> Role:
         raise BadRequest("must have at least one bound constraint when creating/updating a role")
     _check_claims(role)
     return role
+
+
+def _check_callback(role: Role) -> None:
+    if role.callback_mode not in {CLIENT, DIRECT, DEVICE}:
+        raise BadRequest("invalid 'callback_mode': must be client, direct or device")
+    if not 0 <= role.poll_interval < STATE_TTL_SECONDS:
+        raise BadRequest(
+            f"'poll_interval' must be from 0 to {STATE_TTL_SECONDS - 1} seconds, after which a login expires"
+        )
 
 
 def _check_claims(role: Role) -> None:

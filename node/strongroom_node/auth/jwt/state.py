@@ -11,7 +11,9 @@ from hashlib import blake2b
 from typing import Final
 
 import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from strongroom_node.auth.jwt.record import CLIENT
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
@@ -20,12 +22,17 @@ from strongroom_storage.view import StorageView
 STATE_TTL_SECONDS: Final = 600
 """Same value as in Vault; long enough to enter a password, find a phone and pass MFA."""
 STATES: Final = "state/"
-"""`state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`: empty once completed, else the posted ID token."""
+"""`state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`: empty once completed, else the posted ID token.
+
+With the suffix `.result`, a direct login that waits for its client.
+"""
 CHARACTERS_MAX: Final = 8192
 PAGE_SIZE: Final = 256
 
 _ID_BYTES: Final = 16
 _MAC_BYTES: Final = 32
+_NONCE: Final = bytes(12)
+"""Each login has its own key, which encrypts one message."""
 
 
 class OAuthState(msgspec.Struct, frozen=True, array_like=True):
@@ -36,6 +43,15 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     role: str
     redirect_uri: str
     client_nonce: str
+    callback_mode: str = CLIENT
+    client_address: str = ""
+    """Where a direct login was started, for the user to confirm."""
+    encrypted_device_code: bytes = b""
+
+    @property
+    def result_key(self) -> str:
+        """Return the storage key of a direct login between its callback and its last poll."""
+        return f"{self.storage_key}.result"
 
     @property
     def storage_key(self) -> str:
@@ -43,12 +59,31 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
         return f"{STATES}{self.expires:016x}/{self.id.hex()}"
 
 
-def create_state(key: bytes, role: str, redirect_uri: str, client_nonce: str, now: float) -> OAuthState:
+def create_state(
+    key: bytes, role: str, redirect_uri: str, client_nonce: str, now: float, callback_mode: str
+) -> OAuthState:
     """Create the state for a new login."""
     client_nonce_hash = (
         derive_secret(key, "client", client_nonce.encode("utf-8", "surrogatepass")) if client_nonce else ""
     )
-    return OAuthState(random_bytes(_ID_BYTES), int(now) + STATE_TTL_SECONDS, role, redirect_uri, client_nonce_hash)
+    return OAuthState(
+        random_bytes(_ID_BYTES), int(now) + STATE_TTL_SECONDS, role, redirect_uri, client_nonce_hash, callback_mode
+    )
+
+
+def attach_device_code(key: bytes, state: OAuthState, device_code: str) -> OAuthState:
+    """Add a device code to a new state. It is encrypted, or the client could redeem it for the provider's tokens."""
+    encrypted = _derive_cipher(key, state).encrypt(_NONCE, device_code.encode(), None)
+    return msgspec.structs.replace(state, encrypted_device_code=encrypted)
+
+
+def read_device_code(key: bytes, state: OAuthState) -> str:
+    """Return the device code of an authentic state."""
+    return _derive_cipher(key, state).decrypt(_NONCE, state.encrypted_device_code, None).decode()
+
+
+def _derive_cipher(key: bytes, state: OAuthState) -> AESGCM:
+    return AESGCM(_compute_mac(key, b"device", state.id))
 
 
 def encode_state(key: bytes, state: OAuthState) -> str:
@@ -86,6 +121,8 @@ def mark_completed(tx: Transaction, state: OAuthState) -> bool:
     if tx.get(state.storage_key) == b"":
         return False
     tx.put(state.storage_key, b"")
+    if tx.get(state.result_key) is not None:
+        tx.delete(state.result_key)
     return True
 
 

@@ -323,6 +323,10 @@ Configuration:
   role=<string>
       The role to use; the mount's default role if omitted.
 
+  callbackmode=<client|direct|device>
+      The role's callback_mode; client unless given. With direct or device,
+      the browser may be on another machine, as in an SSH session.
+
   port=<int>
       Where to listen; 8250 unless given.
 

@@ -1,17 +1,22 @@
-"""`login -method=oidc`: the user logs in at the provider, which redirects the browser to a local listener."""
+"""`login -method=oidc`: the user logs in at the provider, which redirects the browser to a local listener.
+
+In the callback modes `direct` and `device` there is no listener, and the command polls the server.
+"""
 
 import os
 import secrets
 import shutil
 import sys
 import threading
+import time
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler
 from queue import Empty, Full, Queue
 from socketserver import TCPServer, ThreadingMixIn
-from typing import Final
-from urllib.parse import parse_qs, urlsplit
+from typing import Any, Final
+from urllib.parse import parse_qs, quote, urlsplit
 
+from strongroom_client.errors import APIError, ConnectionFailed
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
@@ -22,6 +27,10 @@ CALLBACK_TIMEOUT_SECONDS: Final = 600.0
 FORM_BYTES_MAX: Final = 1 << 20
 CALLBACK: Final = "/oidc/callback"
 
+SLOW_DOWN_SECONDS: Final = 5
+"""What `slow_down` adds to the poll interval (RFC 8628, section 3.5)."""
+
+_TIMED_OUT: Final = "the login timed out after ten minutes"
 _FALSE: Final = frozenset({"", "0", "f", "false"})
 _LOGIN_PROMPT: Final = (
     "Complete the login via your OIDC provider. {how}\n\n    {url}\n\n\nWaiting for the login to complete..."
@@ -47,7 +56,7 @@ class _Listener(ThreadingMixIn, TCPServer):
         try:
             return self.callbacks.get(timeout=CALLBACK_TIMEOUT_SECONDS)
         except Empty:
-            raise LoginFailed("the login timed out after ten minutes") from None
+            raise LoginFailed(_TIMED_OUT) from None
         finally:
             self.shutdown()
 
@@ -93,7 +102,20 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    """Start the listener, send the browser to the provider, and log in with the callback. Raises LoginFailed."""
+    """Log in through the user's browser, in the requested callback mode. Raises LoginFailed."""
+    mode = credentials.values.get("callbackmode") or "client"
+    if mode not in {"client", "direct", "device"}:
+        raise LoginFailed("callbackmode must be client, direct or device")
+    if mode == "client":
+        return _log_in_with_listener(client, credentials)
+    nonce = secrets.token_urlsafe(20)
+    data = _start_login(client, credentials, _build_direct_uri(client, credentials), nonce)
+    if not data.get("state"):
+        raise LoginFailed(f"the role does not have callback_mode={mode}; omit callbackmode")
+    return _poll_for_login(client, credentials, data, nonce)
+
+
+def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     values = credentials.values
     try:
         listener = _Listener((values.get("listenaddress") or "localhost", int(values.get("port") or PORT)))
@@ -103,18 +125,73 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
     with listener:
         origin = f"{values.get('callbackmethod') or 'http'}://{values.get('callbackhost') or 'localhost'}"
         redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK}"
-        body = {"role": values.get("role", ""), "redirect_uri": redirect_uri, "client_nonce": nonce}
-        url = str(client.call("PUT", f"{path}/auth_url", body, is_wrapped=False).data().get("auth_url") or "")
-        if not url.startswith(("https://", "http://")):
-            raise LoginFailed(
-                f"the role allows no login that comes back to {redirect_uri}; the server's log has the reason"
-            )
-        listener.state = parse_qs(urlsplit(url).query).get("state", [""])[0]
-        is_opened = values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
-        instruction = "Launching browser to:" if is_opened else "Open this address in a browser:"
-        credentials.print_note(_LOGIN_PROMPT.format(how=instruction, url=url))
+        data = _start_login(client, credentials, redirect_uri, nonce)
+        if data.get("user_code"):  # a role with the device flow, which needs nothing else from the user
+            return _poll_for_login(client, credentials, data, nonce)
+        if data.get("state"):
+            raise LoginFailed("the role has another callback_mode; add callbackmode=direct or callbackmode=device")
+        listener.state = parse_qs(urlsplit(data["auth_url"]).query).get("state", [""])[0]
+        _send_user_to_provider(credentials, data)
         parameters = listener.wait()
     return _complete_login(client, f"{path}/callback", parameters, nonce)
+
+
+def _build_direct_uri(client: SyncClient, credentials: LoginCredentials) -> str:
+    """Return the server's own callback. It names the namespace, because a browser sends no header for it."""
+    values, server = credentials.values, urlsplit(client.settings.address)
+    host = values.get("callbackhost") or server.hostname or "localhost"
+    origin = f"{values.get('callbackmethod') or server.scheme}://{f'[{host}]' if ':' in host else host}"
+    if port := values.get("callbackport"):  # as in OpenBao, it includes the path of the mount
+        return f"{origin}:{port}{CALLBACK}"
+    mount = quote(f"{client.settings.namespace.strip('/')}/auth/{credentials.path}".strip("/"))
+    return f"{origin}{f':{server.port}' if server.port else ''}/v1/{mount}{CALLBACK}"
+
+
+def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri: str, nonce: str) -> dict[str, Any]:
+    """Return the response of `auth_url`, which has a web address. Raises LoginFailed."""
+    body = {"role": credentials.values.get("role", ""), "redirect_uri": redirect_uri, "client_nonce": nonce}
+    data = client.call("PUT", f"auth/{credentials.path}/oidc/auth_url", body, is_wrapped=False).data()
+    if not str(data.get("auth_url")).startswith(("https://", "http://")):
+        raise LoginFailed(
+            f"the role allows no login that comes back to {redirect_uri}; the server's log has the reason"
+        )
+    return data
+
+
+def _send_user_to_provider(credentials: LoginCredentials, data: dict[str, Any]) -> None:
+    url = data["auth_url"]
+    is_opened = credentials.values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
+    instruction = "Launching browser to:" if is_opened else "Open this address in a browser:"
+    if user_code := data.get("user_code"):
+        instruction = f"Your code is {user_code}. {instruction}"
+    credentials.print_note(_LOGIN_PROMPT.format(how=instruction, url=url))
+
+
+def _poll_for_login(
+    client: SyncClient, credentials: LoginCredentials, data: dict[str, Any], nonce: str
+) -> ResponseEnvelope | None:
+    """Poll until the user has logged in, also through a failover or an outage of the provider. Raises LoginFailed."""
+    text = str(data.get("poll_interval"))
+    if not (text.isascii() and text.isdigit() and len(text) < 5):
+        raise LoginFailed("the server returned no valid poll_interval")
+    _send_user_to_provider(credentials, data)
+    interval_seconds, deadline = max(int(text), 1), time.monotonic() + CALLBACK_TIMEOUT_SECONDS
+    body, last_failure = {"state": data["state"], "client_nonce": nonce}, ""
+    while time.monotonic() < deadline:
+        time.sleep(interval_seconds)
+        try:
+            return client.call("PUT", f"auth/{credentials.path}/oidc/poll", body).envelope()
+        except ConnectionFailed as error:
+            last_failure = f"; the last poll failed: {error}"
+        except APIError as error:
+            reason, last_failure = "".join(error.errors), ""
+            if reason.endswith("slow_down") or error.status == 429:
+                interval_seconds += SLOW_DOWN_SECONDS
+            elif error.status >= 500:
+                last_failure = f"; the last poll failed: {reason}"
+            elif not reason.endswith("authorization_pending"):
+                raise
+    raise LoginFailed(_TIMED_OUT + last_failure)
 
 
 def _complete_login(client: SyncClient, path: str, parameters: dict[str, str], nonce: str) -> ResponseEnvelope | None:

@@ -21,7 +21,7 @@ _ROTATION: Final = ("rotation_period", "rotation_schedule", "rotation_window")
 _READ_ONLY: Final = frozenset({"name", "key", "role_id", "status", "token_reviewer_jwt_set"})
 """Fields of responses that are not worth a report if no request has them."""
 
-_IMPLIED: Final = {"callback_mode": "client", "issuer_ref": "default"}
+_IMPLIED: Final = {"issuer_ref": "default"}
 """OpenBao's defaults of fields that the target lacks, and that describe how the target behaves anyway."""
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")

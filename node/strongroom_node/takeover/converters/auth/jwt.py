@@ -23,6 +23,7 @@ _ROLE_FIELDS: Final = (
     *("allowed_redirect_uris", "bound_audiences", "bound_claims", "bound_claims_type", "bound_subject"),
     *("claim_mappings", "clock_skew_leeway", "expiration_leeway", "groups_claim", "max_age", "not_before_leeway"),
     *("oidc_scopes", "user_claim", "user_claim_json_pointer", "verbose_oidc_logging"),
+    *("callback_mode", "oidc_disable_confirmation", "poll_interval"),
 )
 
 
@@ -49,12 +50,12 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
-    fields.ignore_default("callback_mode", "client")
-    fields.ignore("oidc_disable_confirmation", "poll_interval")  # these apply only to OpenBao's other callback modes
     token = read_token_params(fields, *LEGACY_LIMITS, "bound_cidrs", "num_uses")
     role_type = fields.text("role_type") or "jwt"
     request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS, role_type=role_type)
-    with omit_on_error("it has no bound constraint, or its bound_claims or claim_mappings are not valid here"):
+    with omit_on_error(
+        "it has no bound constraint, or its bound_claims, claim_mappings or poll_interval are not valid here"
+    ):
         return roles.update_role(Role(role_type=role_type, user_claim="", token=token), request)
 
 

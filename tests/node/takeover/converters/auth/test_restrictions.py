@@ -16,7 +16,7 @@ LDAP = {"url": "ldap://127.0.0.1", "groupfilter": "(member={{.UserDN}})"}
 
 OMITTED_ITEMS = [
     ("jwt", "role/templated", JWT_ROLE | {"token_policies_template_claims": True}),
-    ("jwt", "role/device", JWT_ROLE | {"callback_mode": "device"}),
+    ("jwt", "role/future", JWT_ROLE | {"callback_mode": "future"}),
     ("jwt", "role/unbound", {"user_claim": "sub"}),
     ("jwt", "cel/role/program", {"name": "program"}),
     ("aws", "role/any-account", {"auth_type": "iam", "bound_iam_principal_arn_list": ["arn:aws:iam::*"]}),

@@ -1,0 +1,158 @@
+"""The steps that all callback modes share, from the OAuth state and the provider's tokens to a login.
+
+Section numbers refer to OpenID Connect Core 1.0.
+"""
+
+import hmac
+from collections.abc import Collection
+from typing import Any, Final
+
+import structlog
+
+from strongroom_node.auth.jwt import claims, state
+from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
+from strongroom_node.auth.jwt.record import DEVICE, Role
+from strongroom_node.auth.jwt.state import OAuthState
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
+from strongroom_node.sdk.login import Login
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.web import WebFailed
+
+FAILED: Final = "Vault login failed."
+UNVERIFIED: Final = "Token verification failed."
+"""Vault's browser pages match these strings."""
+EXPIRED: Final = f"{FAILED} Expired or missing OAuth state."
+
+ERROR_CHARACTERS_MAX: Final = 40
+"""The longest OAuth error code that is shown. Those of the specifications are shorter."""
+
+_log = structlog.get_logger("jwt")
+
+
+def find_state(engine: JWTEngine, request: Request) -> OAuthState | None:
+    """Return the request's state if it is authentic and unexpired. Raises BadRequest if there is no configuration."""
+    return state.decode_state(
+        engine.require_issuer().config.state_key, str(request.get("state", "")), engine.system.now()
+    )
+
+
+def load_state_and_role(engine: JWTEngine, request: Request, modes: Collection[str]) -> tuple[OAuthState, Role]:
+    """Return the state and role of the login that a request continues in one of these modes. Raises BadRequest."""
+    pending_login = find_state(engine, request)
+    if pending_login is None or engine.view.get(pending_login.storage_key) == b"":
+        raise BadRequest(EXPIRED)
+    role = engine.get_role(pending_login.role)
+    if role is None or role.role_type != "oidc":
+        raise BadRequest(f"{FAILED} Role could not be found")
+    if pending_login.callback_mode not in modes or pending_login.callback_mode != role.callback_mode:
+        raise BadRequest(f"{FAILED} The request does not match the role's callback_mode.")
+    return pending_login, role
+
+
+def require_client(issuer: TokenIssuer, pending_login: OAuthState, role: Role, request: Request) -> None:
+    """Check the caller that is to receive the token.
+
+    Raises PermissionDenied outside the role's bound CIDRs, and BadRequest if another client started the login.
+    """
+    if not role.token.allows_address(request.remote_address):
+        raise PermissionDenied
+    presented_nonce = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
+    nonce_hash = state.derive_secret(issuer.config.state_key, "client", presented_nonce)
+    if pending_login.client_nonce and not hmac.compare_digest(pending_login.client_nonce, nonce_hash):
+        raise BadRequest("invalid client_nonce")
+
+
+async def redeem_code(
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, code: str, posted_token: str
+) -> Login:
+    """Return the login for an authorization code, or else for an ID token that was posted. Raises BadRequest."""
+    if not code:
+        if not posted_token:
+            raise BadRequest(f"{FAILED} No code or id_token received.")
+        posted_claims = await verify_id_token(engine, issuer, pending_login, role, posted_token)
+        return await build_login(engine, issuer, pending_login, role, posted_claims, "")
+    metadata = await issuer.metadata.get()
+    async with issuer.exchanges:
+        try:
+            tokens = await issuer.provider.exchange_code(
+                metadata, code, pending_login.redirect_uri, derive_pkce_verifier(issuer, pending_login)
+            )
+        except WebFailed as error:
+            raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
+        id_claims, access_token = await read_claims(engine, issuer, pending_login, role, tokens)
+    return await build_login(engine, issuer, pending_login, role, id_claims, access_token)
+
+
+async def build_login(
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, id_claims: Claims, access_token: str
+) -> Login:
+    """Add the directory's claims to verified ones, and check them against the role. Raises BadRequest."""
+    id_claims = await issuer.extend_claims(id_claims, role, access_token, is_callers_token=False)
+    engine.require_unchanged(issuer, pending_login.role, role)
+    if role.verbose_oidc_logging:
+        _log.debug("claims of an oidc login", role=pending_login.role, names=sorted(id_claims))
+    return claims.build_login(id_claims, pending_login.role, role, issuer.config.provider)
+
+
+async def complete_login(engine: JWTEngine, pending_login: OAuthState, login: Login) -> Response:
+    """Spend the state, and return the response that issues the token. Raises BadRequest if it is already spent."""
+    with engine.view.transaction() as tx:
+        if not state.mark_completed(tx, pending_login):
+            raise BadRequest(EXPIRED)
+    await tx.commit()
+    return Response(login=login)
+
+
+async def read_claims(
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, tokens: dict[str, Any]
+) -> tuple[Claims, str]:
+    """Return the user's claims and the access token from a token endpoint's response. Raises BadRequest."""
+    metadata = await issuer.metadata.get()
+    id_claims = await verify_id_token(engine, issuer, pending_login, role, str(tokens.get("id_token", "")))
+    access_token = str(tokens.get("access_token") or "")
+    if not metadata.userinfo_endpoint or not access_token:
+        return id_claims, access_token
+    try:
+        userinfo = await issuer.provider.fetch_userinfo(metadata, access_token)
+    except WebFailed as error:
+        _log.warning(
+            "oidc userinfo request failed; using only the ID token's claims", mount=engine.mount.path, reason=str(error)
+        )
+        return id_claims, access_token
+    return (
+        {**id_claims, **userinfo} if userinfo.get("sub") == id_claims.get("sub") else id_claims
+    ), access_token  # section 5.3.2
+
+
+async def verify_id_token(
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, token: str
+) -> dict[str, Any]:
+    """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
+    if not token:
+        raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
+    id_claims = await issuer.verify_token(token, ("RS256",))
+    client_id, now = issuer.config.oidc_client_id, engine.system.now()
+    metadata = await issuer.metadata.get()
+    claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client_id,)), role, now)
+    if role.bound_audiences and not set(role.bound_audiences) & set(read_audiences(id_claims)):
+        raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
+    if id_claims.get("azp", client_id) != client_id:
+        raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
+    nonce, expected_nonce = str(id_claims.pop("nonce", "")), derive_nonce(issuer, pending_login)
+    # The device flow has no nonce. Its token comes straight from the provider, for this login's device code.
+    if pending_login.callback_mode != DEVICE and not hmac.compare_digest(nonce.encode(), expected_nonce.encode()):
+        raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
+    claims.check_auth_age(id_claims, role, now)
+    return id_claims
+
+
+def derive_nonce(issuer: TokenIssuer, pending_login: OAuthState) -> str:
+    """Derive the nonce that a login's ID token must have."""
+    return state.derive_secret(issuer.config.state_key, "nonce", pending_login.id)
+
+
+def derive_pkce_verifier(issuer: TokenIssuer, pending_login: OAuthState) -> str:
+    """Derive a login's PKCE code verifier."""
+    return state.derive_secret(issuer.config.state_key, "verifier", pending_login.id)

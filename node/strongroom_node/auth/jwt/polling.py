@@ -1,0 +1,126 @@
+"""OIDC logins whose client polls for the token, because the browser cannot reach it.
+
+In the `direct` mode, the provider redirects the browser to the server. The `device` mode is RFC 8628. As in the
+`client` mode, nothing is stored until the provider has confirmed the user, and any active node can continue a login.
+"""
+
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.auth.jwt import exchange, pages, state
+from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
+from strongroom_node.auth.jwt.exchange import EXPIRED, FAILED
+from strongroom_node.auth.jwt.record import DEVICE, DIRECT, ROLES, Role
+from strongroom_node.auth.jwt.state import OAuthState
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.login import Login, require_unchanged
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.web import WebFailed
+
+POLL_INTERVAL_SECONDS: Final = 5
+"""The default of RFC 8628, section 3.2."""
+
+PENDING: Final = "authorization_pending"
+SLOW_DOWN: Final = "slow_down"
+"""A client polls again if the error ends with one of these."""
+
+
+class ConfirmedLogin(msgspec.Struct, frozen=True):
+    """A direct login that waits for its client's next poll. `role_index` is that of the role's last change."""
+
+    login: Login
+    role_index: int
+
+
+def describe_polling(issuer: TokenIssuer, pending_login: OAuthState, interval_seconds: int) -> dict[str, Any]:
+    """Return what a client needs to poll. OpenBao's CLI expects the interval as a string."""
+    return {
+        "state": state.encode_state(issuer.config.state_key, pending_login),
+        "poll_interval": str(interval_seconds or POLL_INTERVAL_SECONDS),
+    }
+
+
+async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, role: Role) -> Response:
+    """Request a device code from the provider. Raises BadRequest or UpstreamFailed."""
+    metadata = await issuer.metadata.get()
+    if not metadata.device_authorization_endpoint:
+        raise BadRequest("the provider does not support the device flow: it has no device_authorization_endpoint")
+    try:
+        async with issuer.exchanges:
+            device = await issuer.provider.authorize_device(metadata, role.scope)
+    except WebFailed as error:
+        raise UpstreamFailed(f"error authorizing device: {error}") from error
+    pending_login = state.attach_device_code(issuer.config.state_key, pending_login, device.device_code)
+    polling = describe_polling(issuer, pending_login, role.poll_interval or max(device.interval, 0))
+    return Response(data={"auth_url": device.url, "user_code": device.user_code, **polling})
+
+
+async def handle_direct_callback(engine: JWTEngine, request: Request) -> Response:
+    """Handle the browser's arrival from the provider, and respond with a page."""
+    try:
+        return await _confirm_direct_login(engine, request)
+    except BadRequest as error:
+        return pages.build_message_page(400, str(error))
+
+
+async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response:
+    issuer = engine.require_issuer()
+    pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT,))
+    if error := request.get("error", ""):
+        # Anyone can put any text here, and the page would show it under the server's name.
+        is_code = error.isascii() and error.isidentifier() and len(error) <= exchange.ERROR_CHARACTERS_MAX
+        raise BadRequest(f"{FAILED} The provider reported {error if is_code else 'an error'}.")
+    is_post = request.operation is Operation.UPDATE
+    code, id_token = request.get("code", ""), request.get("id_token", "") if is_post else ""
+    if not (request.get("confirmation", "") or role.oidc_disable_confirmation):
+        fields = {"state": request.get("state"), "code": code, "id_token": id_token}
+        method = "post" if is_post else "get"
+        return pages.build_confirmation_page(pending_login.role, pending_login.client_address, method, fields)
+    login = await exchange.redeem_code(engine, issuer, pending_login, role, code, id_token)
+    confirmed = ConfirmedLogin(login, engine.view.index_of(ROLES.prefix + pending_login.role))
+    with engine.view.transaction() as tx:
+        # A second user who opens the same link must not replace the first.
+        if tx.get(pending_login.storage_key) is not None or tx.get(pending_login.result_key) is not None:
+            raise BadRequest(EXPIRED)
+        tx.put(pending_login.result_key, msgspec.msgpack.encode(confirmed))
+    await tx.commit()
+    return pages.build_message_page(200, "Return to your terminal to finish the login.")
+
+
+async def poll(engine: JWTEngine, request: Request) -> Response | None:
+    """Complete a direct or device login, once. Raises BadRequest with `authorization_pending` until the user has."""
+    issuer = engine.require_issuer()
+    pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT, DEVICE))
+    exchange.require_client(issuer, pending_login, role, request)
+    if pending_login.callback_mode == DEVICE:
+        login = await _poll_provider(engine, issuer, pending_login, role)
+    else:
+        login = _load_confirmed_login(engine, pending_login)
+    return await exchange.complete_login(engine, pending_login, login)
+
+
+def _load_confirmed_login(engine: JWTEngine, pending_login: OAuthState) -> Login:
+    stored = engine.view.get(pending_login.result_key)
+    if stored is None:
+        raise BadRequest(PENDING)
+    confirmed = msgspec.msgpack.decode(stored, type=ConfirmedLogin)
+    require_unchanged(confirmed.role_index, engine.view.index_of(ROLES.prefix + pending_login.role))
+    return confirmed.login
+
+
+async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role) -> Login:
+    metadata = await issuer.metadata.get()
+    device_code = state.read_device_code(issuer.config.state_key, pending_login)
+    async with issuer.exchanges:
+        try:
+            tokens = await issuer.provider.poll_device(metadata, device_code)
+        except WebFailed as error:
+            raise UpstreamFailed(f"error polling for device authorization: {error}") from error
+        if error_code := str(tokens.get("error") or ""):
+            if error_code in {PENDING, SLOW_DOWN}:
+                raise BadRequest(error_code)
+            raise BadRequest(f"authorization failed: {error_code[: exchange.ERROR_CHARACTERS_MAX]}")
+        id_claims, access_token = await exchange.read_claims(engine, issuer, pending_login, role, tokens)
+    return await exchange.build_login(engine, issuer, pending_login, role, id_claims, access_token)

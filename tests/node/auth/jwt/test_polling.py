@@ -1,0 +1,145 @@
+"""OIDC logins in the callback modes `direct` and `device`."""
+
+import asyncio
+import base64
+
+import pytest
+
+from strongroom_node.auth.jwt import oidc, state
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
+
+SERVER = "https://vault.example/v1/auth/oidc/oidc/callback"
+
+
+async def write_role(mount, mode, **fields):
+    role = {"user_claim": "email", "callback_mode": mode, "allowed_redirect_uris": SERVER}
+    await mount.request("update", "role/people", role | fields)
+
+
+async def start(mount, mode, **fields):
+    await write_role(mount, mode, **fields)
+    body = {"redirect_uri": SERVER, "client_nonce": "mine"}
+    return (await mount.request("update", "oidc/auth_url", body, address="192.0.2.7")).data
+
+
+async def poll(mount, started, nonce="mine", address="192.0.2.7"):
+    body = {"state": started["state"], "client_nonce": nonce}
+    return (await mount.request("update", "oidc/poll", body, address=address)).login
+
+
+async def visit(mount, provider, started, operation="read", **fields):
+    callback = await asyncio.to_thread(provider.browse, started["auth_url"])
+    return (await mount.request(operation, "oidc/callback", callback | fields, address="198.51.100.1")).raw
+
+
+async def test_device_login_completes_once_after_the_user_allows_it(oidc_mount, provider):
+    started = await start(oidc_mount, "device", allowed_redirect_uris="")
+    assert (started["poll_interval"], started["user_code"] in started["auth_url"]) == ("5", True)
+    for provider.demands_slow_down, message in ((False, "authorization_pending"), (True, "slow_down")):
+        with pytest.raises(BadRequest, match=f"^{message}$"):
+            await poll(oidc_mount, started)
+    assert not oidc_mount.engine.view.walk(state.STATES)
+    packed = base64.urlsafe_b64decode(started["state"] + "==")
+    assert not any(code.encode() in packed for code in provider.devices)
+    provider.decisions[started["user_code"]] = True
+    assert (await poll(oidc_mount, started)).alias == "ann@example.org"
+    with pytest.raises(BadRequest, match="Expired or missing"):
+        await poll(oidc_mount, started)
+
+
+@pytest.mark.parametrize(
+    ("is_allowed", "claims", "message"),
+    [
+        (False, {}, "authorization failed: access_denied"),
+        (True, {"aud": "another-client"}, "aud"),
+        (True, {"iss": "https://other.example"}, "iss"),
+        (True, {"email": "bob@example.org"}, "claim"),
+    ],
+)
+async def test_device_login_fails_if_denied_or_with_wrong_claims(oidc_mount, provider, is_allowed, claims, message):
+    started = await start(oidc_mount, "device", bound_claims={"email": "ann@example.org"})
+    provider.decisions[started["user_code"]], provider.claims = is_allowed, claims
+    with pytest.raises(BadRequest, match=message):
+        await poll(oidc_mount, started)
+
+
+@pytest.mark.parametrize(("path", "error"), [("", BadRequest), ("/token", UpstreamFailed)])
+async def test_device_login_needs_a_provider_with_the_grant(mount, provider, path, error):
+    provider.document = {"device_authorization_endpoint": path and provider.address + path}
+    await mount.configure(provider)
+    with pytest.raises(error, match="device"):
+        await start(mount, "device")
+
+
+async def test_direct_login_completes_once_after_the_user_confirms_it(oidc_mount, provider):
+    started = await start(oidc_mount, "direct", poll_interval=2, token_bound_cidrs="192.0.2.0/24")
+    assert started["poll_interval"] == "2"
+    page = await visit(oidc_mount, provider, started, code='"><script>')
+    assert b"<b>192.0.2.7</b>" in page.body
+    assert b"<script>" not in page.body
+    with pytest.raises(BadRequest, match=r"^authorization_pending$"):
+        await poll(oidc_mount, started)
+    assert (await visit(oidc_mount, provider, started, confirmation="true")).status == 200
+    provider.user = {"sub": "bob", "email": "bob@example.org"}
+    assert (await visit(oidc_mount, provider, started, confirmation="true")).status == 400
+    with pytest.raises(BadRequest, match="invalid client_nonce"):
+        await poll(oidc_mount, started, nonce="")
+    with pytest.raises(PermissionDenied):
+        await poll(oidc_mount, started, address="192.0.3.7")
+    assert (await poll(oidc_mount, started)).alias == "ann@example.org"
+    with pytest.raises(BadRequest, match="Expired or missing"):
+        await poll(oidc_mount, started)
+
+
+async def test_direct_login_accepts_a_posted_form(mount, provider):
+    await mount.configure(provider, oidc_response_mode="form_post")
+    started = await start(mount, "direct")
+    started["auth_url"] = started["auth_url"].replace("&response_mode=form_post", "")
+    assert b'method="post"' in (await visit(mount, provider, started, "update")).body
+    await visit(mount, provider, started, "update", confirmation="true")
+    assert await poll(mount, started)
+
+
+@pytest.mark.parametrize("fields", [{"error": "Call 555-0100"}, {"code": "forged"}])
+async def test_failed_direct_callback_stores_nothing(oidc_mount, provider, fields):
+    started = await start(oidc_mount, "direct", oidc_disable_confirmation=True)
+    page = await visit(oidc_mount, provider, started, **fields)
+    assert (page.status, b"555-0100" in page.body) == (400, False)
+    assert not oidc_mount.engine.view.walk(state.STATES)
+
+
+async def test_confirmed_login_fails_if_its_role_changes_and_is_deleted_when_it_expires(oidc_mount, provider):
+    started = await start(oidc_mount, "direct", oidc_disable_confirmation=True)
+    await visit(oidc_mount, provider, started)
+    await write_role(oidc_mount, "direct", bound_subject="bob")
+    with pytest.raises(BadRequest, match="changed during the login"):
+        await poll(oidc_mount, started)
+    oidc_mount.clock.advance(state.STATE_TTL_SECONDS)
+    await oidc.run_periodic_cleanup(oidc_mount.engine)
+    assert not oidc_mount.engine.view.walk(state.STATES)
+
+
+async def test_state_works_only_in_the_mode_of_its_role(oidc_mount):
+    started = await start(oidc_mount, "device")
+    with pytest.raises(BadRequest, match="callback_mode"):
+        await oidc_mount.finish({"state": started["state"], "code": "c", "client_nonce": "mine"})
+    await write_role(oidc_mount, "client")
+    with pytest.raises(BadRequest, match="callback_mode"):
+        await poll(oidc_mount, started)
+
+
+@pytest.mark.parametrize("mode", ["direct", "device"])
+async def test_polling_mode_needs_a_client_nonce_and_upgraded_nodes(oidc_mount, monkeypatch, mode):
+    await write_role(oidc_mount, mode)
+    with pytest.raises(BadRequest, match="missing client_nonce"):
+        await oidc_mount.begin(SERVER)
+    monkeypatch.setattr(oidc_mount.store.barrier, "is_format_readable", lambda number: number < 4)
+    with pytest.raises(BadRequest, match="needs storage format 4"):
+        await write_role(oidc_mount, mode)
+    await write_role(oidc_mount, "client")
+
+
+@pytest.mark.parametrize("fields", [{"callback_mode": "other"}, {"poll_interval": -1}, {"poll_interval": 600}])
+async def test_invalid_callback_setting_is_rejected(mount, fields):
+    with pytest.raises(BadRequest, match=next(iter(fields))):
+        await write_role(mount, "direct", **fields)
