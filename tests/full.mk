@@ -115,3 +115,7 @@ full-tutorials: $(READY) ## Run the commands of the README and of each tutorial 
 .PHONY: full-ui
 full-ui: $(READY) ## The web UI with every engine, policy, change and colour scheme (needs Chromium)
 	@STRONGROOM_UI_FULL=1 $(BIN)/pytest -m slow -rs $(ARGS) tests/ui
+
+.PHONY: full-webhooks
+full-webhooks: $(READY) ## Deliver 300 events through an outage and a failover, and promote a secondary with a queue
+	@$(BIN)/pytest -m slow $(ARGS) tests/faults/test_webhooks.py

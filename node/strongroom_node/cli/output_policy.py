@@ -31,6 +31,8 @@ SUDO: Final = (
     "sys/config/ui/headers",
     "sys/config/ui/headers/{}",
     "sys/drill",
+    "sys/events/webhooks",
+    "sys/events/webhooks/{*}",
     "sys/import",
     "sys/import/{*}",
     "sys/internal/inspect/router/{}",

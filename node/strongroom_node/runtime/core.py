@@ -38,6 +38,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
+from strongroom_node.webhooks.service import WebhookService
 from strongroom_storage.errors import NotActive, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
@@ -101,6 +102,7 @@ class Core:
         self.replication = self._create_replication()
         self.dispatcher = self._create_cluster_and_dispatcher(create_backend)
         self.usage = UsageService(self, self._open_usage)
+        self.webhooks = WebhookService(components.node)
         drill_cluster = self.cluster.drill_cluster
         self.drills = (
             None if drill_cluster is None else Drills(drill_cluster, self.mount_manager, components.mounts.get, now)
@@ -287,6 +289,7 @@ class Core:
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
+        self.duties.start("webhooks", self.webhooks.run)
         if self.now() < self._resend_until:
             self.duties.start("sync resend", self._resend_synced_secrets)
         if self.drills is not None:

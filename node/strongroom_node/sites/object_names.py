@@ -38,7 +38,7 @@ _OMITTED_PREFIXES: Final = (
     *("identity/alias/", "identity/group-alias/"),
     *("sync/queue/", "sync/secrets/", "sync/remote/"),
     "core/trash/",
-    "events/",
+    *("events/", "webhooks/state/", "webhooks/queue/"),
 )
 """Tokens, leases, counters, and records that only change with an object that is reported.
 

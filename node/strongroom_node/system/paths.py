@@ -34,7 +34,7 @@ from strongroom_node.system.cluster import auto_snapshots, drill, raft, replicat
 from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
-from strongroom_node.system.events import watch
+from strongroom_node.system.events import watch, webhooks
 from strongroom_node.system.kv_tools import imports, move, search, trash, undo, undo_snapshot
 from strongroom_node.system.mounts import auth, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
@@ -74,6 +74,7 @@ PATHS: tuple[Path, ...] = (
     *tools.PATHS,
     *watch.PATHS,
     *events.PATHS,
+    *webhooks.PATHS,
     *internal.PATHS,
     *keys.PATHS,
     *ceremonies.PATHS,

@@ -235,5 +235,13 @@ DECLARED: Final = (
         "Tokens created, excluding wrapped ones",
         ("auth_method", "cluster", "creation_ttl", "mount_point", "namespace", "token_type"),
     ),
+    MetricDeclaration("webhooks.attempts", "counter", "Requests to a webhook's receiver", ("outcome", "webhook")),
+    MetricDeclaration(
+        "webhooks.lost",
+        "counter",
+        "Events that a webhook dropped, and gaps in which it may have missed some",
+        ("reason", "webhook"),
+    ),
+    MetricDeclaration("webhooks.queued", "gauge", "Events that await delivery, on the active node", ("webhook",)),
 )
 """All metrics. A test checks that docs/metrics.md matches this list."""

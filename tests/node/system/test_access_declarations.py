@@ -39,7 +39,8 @@ SUDO = """
     rotate/keyring:update rotate:update seal-change/init:read,update,delete seal-change/update:update seal:update
     step-down:update storage/raft/authority:read,update storage/raft/snapshot-auto/config/{name}:read,update,delete
     storage/raft/snapshot-auto/config:list storage/raft/snapshot-auto/status/{name}:read
-    takeover/activate:update
+    takeover/activate:update events/webhooks:list events/webhooks/{name}:read,update,delete
+    events/webhooks/{name}/rotate-secret:update events/webhooks/{name}/status:read events/webhooks/{name}/test:update
     trash/mounts/{path+}:update,delete undo/snapshot:update usage/callers:read usage/counters:delete usage/denials:read
     usage/growth:read usage/stale:read who:update
 """

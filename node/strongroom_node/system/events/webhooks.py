@@ -1,0 +1,248 @@
+"""`sys/events/webhooks`: the settings, secrets, status and test of webhooks.
+
+A webhook receives the events of any namespace without a check of policies, so every path needs `sudo` in root.
+"""
+
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.web import WebClient, create_tls_context
+from strongroom_node.webhooks.message import FORMATS, KEY_BYTES, encode_secret, parse_secret
+from strongroom_node.webhooks.sender import post_event
+from strongroom_node.webhooks.store import (
+    CONFIGS,
+    NO_POSITION,
+    STATES,
+    Webhook,
+    WebhookState,
+    WebhookStore,
+    build_selector,
+    create_notice,
+)
+from strongroom_storage.crypto.entropy import random_bytes, random_uuid
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+WEBHOOKS_MAX: Final = 16
+"""The active node decodes and matches every event once for each webhook."""
+PATTERNS_MAX: Final = 64
+URL_CHARACTERS_MAX: Final = 4096
+OVERLAP_SECONDS_DEFAULT: Final = 86_400
+
+_SHOWN_FIELDS: Final = ("event_types", "namespaces", "filter", "format", "ca_cert")
+
+
+def validate_url(url: str) -> None:
+    """Raise BadRequest, without quoting the URL, unless it is HTTPS, or HTTP to this machine."""
+    try:
+        components = urlsplit(url)
+        host = components.hostname or ""
+        is_valid = bool(host) and components.port != 0 and url.isprintable() and " " not in url
+        if components.scheme != "https":
+            is_valid &= components.scheme == "http" and (host == "localhost" or ip_address(host).is_loopback)
+    except ValueError:
+        is_valid = False
+    if not is_valid:
+        raise BadRequest("url must be an https URL, or an http URL of a loopback address")
+
+
+def _update_webhook(before: Webhook | None, request: Request) -> Webhook:
+    """Apply the fields that a request has, and validate the result. Raises BadRequest."""
+    webhook = apply_request_fields(before or Webhook(id=random_uuid(), key=_select_key(request)), request)
+    if before is not None and request.get("secret") and _select_key(request) != before.key:
+        raise BadRequest("to change the secret of an existing webhook, write it to rotate-secret")
+    validate_url(webhook.url)
+    if not webhook.event_types:
+        raise BadRequest("event_types is required; * selects all events")
+    if webhook.format not in FORMATS:
+        raise BadRequest(f"format must be {' or '.join(FORMATS)}")
+    build_selector(webhook)
+    return webhook
+
+
+def _select_key(request: Request) -> bytes:
+    return parse_secret(secret) if (secret := request.get("secret")) else random_bytes(KEY_BYTES)
+
+
+def _get_store(engine: "SystemEngine") -> WebhookStore:
+    return WebhookStore(engine.components.node.barrier)
+
+
+async def write_webhook(engine: "SystemEngine", request: Request) -> Response | None:
+    """Create or update a webhook. The response to its creation has the secret, if that was generated."""
+    name, service, log = CONFIGS.key(request), engine.core.webhooks, engine.components.node.event_log
+    if ca_cert := request.get("ca_cert"):
+        try:
+            await engine.system.run_blocking(create_tls_context, ca_cert)
+        except ValueError:
+            raise BadRequest("ca_cert must be certificates in PEM") from None
+    _update_webhook(CONFIGS.get(service.store.view, name), request)  # a rejected request must not start the recording
+    await log.start_recording()  # also rejects a cluster with older nodes, which would not record or send
+    with service.store.view.transaction() as tx:
+        before = CONFIGS.get(tx, name)
+        webhook = _update_webhook(before, request)
+        if before is None:
+            if len(CONFIGS.names(tx)) >= WEBHOOKS_MAX:
+                raise BadRequest(f"a cluster can have at most {WEBHOOKS_MAX} webhooks")
+            STATES.put(tx, webhook.id, None, WebhookState(position=log.get_position() or NO_POSITION))
+        CONFIGS.put(tx, name, before, webhook)
+    await tx.commit()
+    service.notify_change()
+    return None if before or request.get("secret") else Response(data={"secret": encode_secret(webhook.key)})
+
+
+async def read_webhook(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return a webhook's settings, without its URL and secret."""
+    webhook = _get_store(engine).get_webhook(CONFIGS.key(request))
+    return webhook and Response(data={name: getattr(webhook.settings, name) for name in _SHOWN_FIELDS})
+
+
+async def list_webhooks(engine: "SystemEngine", request: Request) -> Response | None:
+    """List the names of the webhooks."""
+    return listing(CONFIGS.names(_get_store(engine).view, *request.page))
+
+
+async def delete_webhook(engine: "SystemEngine", request: Request) -> None:
+    """Delete a webhook and the events in its queue."""
+    service = engine.core.webhooks
+    with service.store.view.transaction() as tx:
+        service.store.delete_webhook(tx, CONFIGS.key(request))
+    await tx.commit()
+    service.notify_change()
+
+
+async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | None:
+    """Replace the secret. The previous one also signs during the overlap, so that the receiver can switch later."""
+    name, key, service = CONFIGS.key(request), _select_key(request), engine.core.webhooks
+    overlap = request.get("overlap")
+    with service.store.view.transaction() as tx:
+        before = CONFIGS.get(tx, name)
+        if before is None:
+            raise NotFound(f"there is no webhook named {name}")
+        if key == before.key:  # a repeated request would end the overlap of the actual previous secret
+            raise BadRequest("this is the current secret already")
+        previous_key, expires = (before.key, engine.components.now() + overlap) if overlap > 0 else (b"", 0.0)
+        CONFIGS.put(tx, name, before, replace(before, key=key, previous_key=previous_key, previous_key_expires=expires))
+    await tx.commit()
+    service.notify_change()
+    return None if request.get("secret") else Response(data={"secret": encode_secret(key)})
+
+
+async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return the state of a webhook's queue and its latest results."""
+    store = _get_store(engine)
+    webhook = store.get_webhook(CONFIGS.key(request))
+    if webhook is None or (state := STATES.get(store.view, webhook.settings.id)) is None:
+        return None
+    first = store.get_first(webhook.settings.id, state)
+    times = {
+        "oldest_queued_time": first.event.time if first else 0.0,
+        "last_success_time": state.last_success,
+        "last_failure_time": state.last_failure,
+    }
+    return Response(
+        data={
+            "state": "held" if engine.components.hold.is_held() else "failing" if state.failures else "ok",
+            **{name: getattr(state, name) for name in ("queued", "delivered", "dropped", "gaps", "last_error")},
+            "consecutive_failures": state.failures,
+            **{name: format_micros(micros(seconds)) if seconds else "" for name, seconds in times.items()},
+        }
+    )
+
+
+async def send_test_event(engine: "SystemEngine", request: Request) -> Response:
+    """Send one event of the type `webhook/test` past the queue, and return the result."""
+    name, node = CONFIGS.key(request), engine.components.node
+    webhook = engine.core.webhooks.store.get_webhook(name)
+    if webhook is None:
+        raise NotFound(f"there is no webhook named {name}")
+    notice = create_notice("webhook/test", f"test of the webhook {name}", node.now())
+    attempt = await post_event(node, WebClient(is_pooled=False), webhook, notice)
+    return Response(data={"delivered": not attempt.error, "status_code": attempt.status, "error": attempt.error})
+
+
+_NAME: Final = {"name": Text("Name of the webhook.")}
+_SECRET: Final = {"secret": Text("Signing secret, starting with whsec_. Generated if it is omitted.", secret=True)}
+_SETTINGS: Final[dict[str, Field]] = {
+    "event_types": StringList("Event types to send; * matches any characters.", max_items=PATTERNS_MAX),
+    "namespaces": StringList("Namespaces to include besides root; * matches any characters.", max_items=PATTERNS_MAX),
+    "filter": Text("A filter expression, as for a subscription."),
+    "format": Text("Body: `standard`, or `text` for a chat system.", default="standard", choices=FORMATS),
+    "ca_cert": Text("CA certificates in PEM that replace the system's for this receiver."),
+}
+_STATUS: Final[dict[str, Field]] = {
+    "state": Text("ok, failing, or held until the activation after a takeover."),
+    "queued": Int("Events that await delivery."),
+    "delivered": Int("Events that the receiver has accepted."),
+    "dropped": Int("Events that did not fit into the queue, or that the receiver rejected."),
+    "gaps": Int("How often an unknown number of events could not be read."),
+    "consecutive_failures": Int("Failed attempts to send the oldest event."),
+    "last_error": Text("Reason of the latest failure."),
+    "oldest_queued_time": Text("Time of the oldest event in the queue."),
+    "last_success_time": Text("Time of the latest delivery."),
+    "last_failure_time": Text("Time of the latest failure."),
+}
+
+PATHS: Final = (
+    Path("events/webhooks", fields=PAGE_FIELDS, list=list_webhooks, sudo=True, help="List the webhooks."),
+    Path(
+        "events/webhooks/{name}",
+        fields={
+            **_NAME,
+            "url": Text("The receiver's URL. It cannot be read again.", secret=True, max_length=URL_CHARACTERS_MAX),
+            **_SECRET,
+            **_SETTINGS,
+        },
+        read=read_webhook,
+        update=write_webhook,
+        delete=delete_webhook,
+        sudo=True,
+        response_fields=_SETTINGS | _SECRET,
+        help="Create, read and delete a webhook.",
+    ),
+    Path(
+        "events/webhooks/{name}/rotate-secret",
+        fields={
+            **_NAME,
+            **_SECRET,
+            "overlap": Duration("How long the previous secret also signs.", default=OVERLAP_SECONDS_DEFAULT),
+        },
+        update=rotate_secret,
+        sudo=True,
+        response_fields=_SECRET,
+        help="Replace a webhook's signing secret.",
+    ),
+    Path(
+        "events/webhooks/{name}/status",
+        fields=_NAME,
+        read=read_status,
+        sudo=True,
+        response_fields=_STATUS,
+        help="Read the status of a webhook's deliveries.",
+    ),
+    Path(
+        "events/webhooks/{name}/test",
+        fields=_NAME,
+        update=send_test_event,
+        sudo=True,
+        where=Where.ACTIVE,
+        works_on_hold=False,
+        response_fields={
+            "delivered": Bool("Whether the receiver accepted the event."),
+            "status_code": Int("The receiver's HTTP status; 0 without a response."),
+            "error": Text("Reason of a failure."),
+        },
+        help="Send a test event to a webhook.",
+    ),
+)

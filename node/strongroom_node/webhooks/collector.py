@@ -1,0 +1,105 @@
+"""Copy the events that a webhook selects from the event log into its queue."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_node.core.services import NodeServices
+from strongroom_node.events.log import EventsLost, LoggedEvent
+from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.webhooks.store import EVENTS_LOST, NO_POSITION, STATES, WebhookStore, create_notice, enqueue
+
+BATCH_EVENTS: Final = 256
+"""Events per transaction: at most 1 MB."""
+BATCH_DELAY_SECONDS: Final = 0.05
+"""Lets events accumulate, so that a busy cluster gets at most 20 more writes per second from a collector."""
+PASSED_EVENTS_MAX: Final = 1024
+"""The position is stored after this many events that were not selected, long before it leaves the log's window."""
+PASSED_SECONDS_MAX: Final = 10.0
+"""It is also stored after this time, because the next active node matches later events with the latest selection."""
+
+_log = structlog.get_logger("webhooks")
+
+
+class Collector:
+    """Follows the event log for one webhook.
+
+    The position and the queue change in one transaction, so a failover neither skips nor repeats an event.
+    """
+
+    def __init__(
+        self, node: NodeServices, store: WebhookStore, name: str, webhook_id: str, on_queued: Callable[[], None]
+    ) -> None:
+        self._node = node
+        self._store = store
+        self._name = name
+        self._id = webhook_id
+        self._on_queued = on_queued
+        self._position = self._stored_position = NO_POSITION
+        self._passed_count = 0
+        self._store_deadline: float | None = None
+
+    async def run(self) -> None:
+        """Collect events until the webhook is deleted."""
+        log = self._node.event_log
+        if (state := STATES.get(self._store.view, self._id)) is None:
+            return
+        self._position = self._stored_position = state.position
+        while (webhook := self._store.get_webhook(self._name)) and webhook.settings.id == self._id:
+            try:
+                events = log.read_after(self._position, BATCH_EVENTS)
+            except EventsLost:
+                await self._skip_lost_events()
+                continue
+            if not events:
+                await self._wait_for_events()
+                continue
+            selected = [logged async for logged in pace(events) if webhook.selector.matches(logged.event)]
+            self._position = events[-1].event.id
+            self._passed_count += len(events)
+            if selected or self._passed_count >= PASSED_EVENTS_MAX:
+                await self._store_progress(selected)
+            elif self._store_deadline is None:
+                self._store_deadline = asyncio.get_running_loop().time() + PASSED_SECONDS_MAX
+
+    async def _wait_for_events(self) -> None:
+        try:
+            async with asyncio.timeout_at(self._store_deadline):
+                await self._node.event_log.wait_for_change(self._position)
+                await asyncio.sleep(BATCH_DELAY_SECONDS)
+        except TimeoutError:
+            await self._store_progress([])
+
+    async def _skip_lost_events(self) -> None:
+        """Continue at the latest event, and tell the receiver and the operator that some may be missing."""
+        log = self._node.event_log
+        await log.start_recording()
+        self._position = log.get_position() or NO_POSITION
+        message = "events may be missing: the event log was cleared, or advanced too fast"
+        await self._store_progress([create_notice(EVENTS_LOST, message, self._node.now())], gaps=1)
+        _log.error("webhook may have missed events", webhook=self._name)
+        self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="gap").add()
+
+    async def _store_progress(self, events: Sequence[LoggedEvent], gaps: int = 0) -> None:
+        self._passed_count = 0
+        self._store_deadline = None
+        with self._store.view.transaction() as tx:
+            before = STATES.get(tx, self._id)
+            if before is None:
+                return
+            if before.position != self._stored_position:  # a write of this node's previous collector was in flight
+                self._position = self._stored_position = before.position
+                return
+            after = replace(before, position=self._position, gaps=before.gaps + gaps)
+            after = enqueue(tx, self._id, after, events, self._node.now())
+            STATES.put(tx, self._id, before, after)
+        await tx.commit()
+        self._stored_position = self._position
+        self._on_queued()
+        if dropped := after.dropped - before.dropped:
+            self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="queue_full").add(dropped)
+            if not before.is_overflowing:
+                _log.error("webhook queue is full; dropping new events", webhook=self._name)

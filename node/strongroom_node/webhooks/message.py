@@ -1,0 +1,91 @@
+"""The body and the signature of a webhook request, as the Standard Webhooks specification defines them. No I/O."""
+
+import hmac
+from base64 import b64decode, b64encode
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from strongroom_node.events.event import Event
+from strongroom_node.events.formats import encode_json
+from strongroom_node.events.log import LoggedEvent
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+
+FORMATS: Final = ("standard", "text")
+
+KEY_BYTES: Final = 32
+_KEY_BYTES_ALLOWED: Final = range(24, 65)
+_SECRET_PREFIX: Final = "whsec_"
+
+TEXT_CHARACTERS_MAX: Final = 2000
+"""Discord's limit, the lowest of the common chat systems."""
+_LINE_CHARACTERS_MAX: Final = 300
+_FIELDS_FOR_PROGRAMS: Final = frozenset({"modified", "operation"})
+"""These only repeat what the event's type says."""
+_OMISSION: Final = "\N{HORIZONTAL ELLIPSIS}"
+_MARKUP: Final = str.maketrans(
+    "`<>", "'\N{SINGLE LEFT-POINTING ANGLE QUOTATION MARK}\N{SINGLE RIGHT-POINTING ANGLE QUOTATION MARK}"
+)
+
+
+def encode_secret(key: bytes) -> str:
+    """Encode a signing key in the form that receivers' libraries take."""
+    return _SECRET_PREFIX + b64encode(key).decode()
+
+
+def parse_secret(secret: str) -> bytes:
+    """Return the key of an encoded secret. Raises BadRequest."""
+    text = secret.removeprefix(_SECRET_PREFIX)
+    try:
+        key = b64decode(text + "=" * (-len(text) % 4), validate=True)
+    except ValueError:
+        key = b""
+    if len(key) not in _KEY_BYTES_ALLOWED:
+        raise BadRequest(f"secret must be {_SECRET_PREFIX} followed by 24 to 64 random bytes in base64")
+    return key
+
+
+def build_headers(message_id: str, timestamp: int, body: bytes, keys: Sequence[bytes]) -> dict[str, str]:
+    """Return the headers of one attempt, with a signature for each key."""
+    signed = f"{message_id}.{timestamp}.".encode() + body
+    return {
+        "Content-Type": "application/json",
+        "webhook-id": message_id,
+        "webhook-timestamp": str(timestamp),
+        "webhook-signature": " ".join(f"v1,{b64encode(hmac.digest(key, signed, 'sha256')).decode()}" for key in keys),
+    }
+
+
+def encode_body(logged: LoggedEvent, body_format: str, cluster_name: str, cluster_id: str) -> bytes:
+    """Encode an event in one of `FORMATS`. `text` has no other field, because some chat systems reject unknown ones."""
+    event = logged.event
+    if body_format == "text":
+        return msgspec.json.encode({"text": format_text(event, cluster_name)})
+    cloud_event = msgspec.Raw(encode_json(logged, cluster_id))
+    return msgspec.json.encode(
+        {"type": event.type, "timestamp": format_micros(micros(event.time)), "data": cloud_event}
+    )
+
+
+def format_text(event: Event, cluster_name: str) -> str:
+    """Describe an event for a chat: a headline, and a line for each item of its metadata."""
+    text = f"{_quote(event.type)} on {_quote(cluster_name)}"
+    for name, value in {"namespace": event.namespace, "path": "", **event.metadata}.items():
+        if not value or name in _FIELDS_FOR_PROGRAMS:
+            continue
+        line = "\n" + _quote(f"{name}: {value if isinstance(value, str) else msgspec.json.encode(value).decode()}")
+        if len(text) + len(line) >= TEXT_CHARACTERS_MAX:
+            return text + _OMISSION
+        text += line
+    return text
+
+
+def _quote(text: str) -> str:
+    """Format a text as inline code. Tenants choose names and reasons, which must not mention a channel or forge a line.
+
+    Slack interprets `<!channel>` and `<url|label>` even inside code, so angle brackets are replaced too.
+    """
+    shortened = text if len(text) <= _LINE_CHARACTERS_MAX else text[:_LINE_CHARACTERS_MAX] + _OMISSION
+    return "`" + "".join(char if char.isprintable() else " " for char in shortened).translate(_MARKUP) + "`"

@@ -1,0 +1,123 @@
+"""Post the events of a webhook's queue in order, at least once each."""
+
+import asyncio
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_client.common.backoff import Backoff
+from strongroom_node.core.services import NodeServices
+from strongroom_node.events.log import LoggedEvent
+from strongroom_node.sdk.web import WebClient, WebFailed
+from strongroom_node.webhooks.message import build_headers, encode_body
+from strongroom_node.webhooks.store import STATES, LoadedWebhook, WebhookStore, dequeue
+
+BACKOFF: Final = Backoff(1.0, 300.0)
+"""Without jitter, because one node sends, with one request at a time for each webhook."""
+HOLD_POLL_SECONDS: Final = 1.0
+
+REJECTIONS_MAX: Final = 3
+"""A message whose content the receiver has rejected this often is dropped, so that it does not block the later ones."""
+_REJECTED_CONTENT: Final = frozenset({400, 413, 422})
+
+_log = structlog.get_logger("webhooks")
+
+
+class Attempt(NamedTuple):
+    """The result of one request. `error` is empty after a success, and `status` is 0 without a response."""
+
+    status: int
+    error: str = ""
+    retry_after_seconds: float = 0.0
+
+
+async def post_event(node: NodeServices, client: WebClient, webhook: LoadedWebhook, logged: LoggedEvent) -> Attempt:
+    """Send one event. Raises like `require_primary`. The result omits the response, which may echo the URL."""
+    await node.require_primary()
+    settings, now = webhook.settings, node.now()
+    cluster = node.settings.read("cluster")
+    body = encode_body(logged, settings.format, cluster.get("name", ""), cluster.get("id", ""))
+    headers = build_headers(logged.event.id, int(now), body, settings.list_keys(now))
+    try:
+        response = await client.send_request("POST", settings.url, headers=headers, body=body, tls=webhook.tls)
+    except WebFailed as error:
+        return Attempt(0, str(error))
+    if 200 <= response.status < 300:
+        return Attempt(response.status)
+    retry_after = response.headers.get("retry-after", "")
+    seconds = min(float(retry_after), BACKOFF.max_seconds) if retry_after.isdecimal() else 0.0
+    return Attempt(response.status, f"the receiver responded with status {response.status}", seconds)
+
+
+class Sender:
+    """Empties the queue of one webhook. Set `wake` when the queue has grown or the settings have changed."""
+
+    def __init__(self, node: NodeServices, store: WebhookStore, name: str, webhook_id: str) -> None:
+        self.wake = asyncio.Event()
+        self._node = node
+        self._store = store
+        self._name = name
+        self._id = webhook_id
+
+    async def run(self) -> None:
+        """Send events until the webhook is deleted."""
+        while self._node.hold.is_held():  # noqa: ASYNC110 -- reads the store
+            await asyncio.sleep(HOLD_POLL_SECONDS)
+        client = WebClient()
+        try:
+            while await self._send_next(client):
+                pass
+        finally:
+            await client.close()
+
+    async def _send_next(self, client: WebClient) -> bool:
+        """Make one attempt, or wait for an event. Return False if the webhook was deleted."""
+        self.wake.clear()
+        webhook, state = self._store.get_webhook(self._name), STATES.get(self._store.view, self._id)
+        if webhook is None or state is None:
+            return False
+        logged = self._store.get_first(self._id, state)
+        if logged is None:
+            await self.wake.wait()
+            return True
+        attempt = await post_event(self._node, client, webhook, logged)
+        outcome = "failure" if attempt.error else "success"
+        self._node.metrics.counter("webhooks.attempts", webhook=self._name, outcome=outcome).add()
+        if failures := await self._store_attempt(state.head, logged, attempt):
+            delay = BACKOFF.compute_delay(failures)
+            await self._wait_for_retry(webhook, max(delay, attempt.retry_after_seconds))
+        return True
+
+    async def _wait_for_retry(self, webhook: LoadedWebhook, seconds: float) -> None:
+        """Wait for the delay, or until the operator has changed the settings. New events do not shorten it."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while (current := self._store.get_webhook(self._name)) and current.settings == webhook.settings:
+                    self.wake.clear()
+                    await self.wake.wait()
+
+    async def _store_attempt(self, number: int, logged: LoggedEvent, attempt: Attempt) -> int:
+        """Store the result. Return the consecutive failures of the message, or 0 if it has left the queue."""
+        now = self._node.now()
+        with self._store.view.transaction() as tx:
+            before = STATES.get(tx, self._id)
+            if before is None or before.head != number:
+                return 0
+            if attempt.error:
+                rejections = before.rejections + (attempt.status in _REJECTED_CONTENT)
+                failure = replace(before, last_error=attempt.error, last_failure=now)
+                after = replace(failure, failures=before.failures + 1, rejections=rejections)
+            else:
+                after = dequeue(tx, self._id, replace(before, delivered=before.delivered + 1, last_success=now))
+            if is_dropped := after.rejections >= REJECTIONS_MAX:
+                after = dequeue(tx, self._id, replace(after, dropped=after.dropped + 1))
+            STATES.put(tx, self._id, before, after)
+        await tx.commit()
+        if is_dropped:
+            _log.error("webhook event dropped", webhook=self._name, event_id=logged.event.id, reason=attempt.error)
+            self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="rejected").add()
+        elif attempt.error and (after.failures == 1 or attempt.error != before.last_error):
+            _log.warning("webhook delivery failed; retrying", webhook=self._name, reason=attempt.error)
+        return after.failures

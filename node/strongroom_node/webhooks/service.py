@@ -1,0 +1,73 @@
+"""The duty that runs a collector and a sender for every webhook, on the primary site's active node."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.services import NodeServices
+from strongroom_node.telemetry.metrics import MetricReading
+from strongroom_node.webhooks.collector import Collector
+from strongroom_node.webhooks.sender import Sender
+from strongroom_node.webhooks.store import STATES, WebhookStore
+
+RECONCILE_INTERVAL_SECONDS: Final = 30.0
+"""Catches a change without `notify_change`: that of a request that was cancelled while its write was in flight."""
+
+
+class _RunningWebhook(NamedTuple):
+    name: str
+    sender: Sender
+    tasks: LoopSupervisor
+
+
+class WebhookService:
+    """Owns the tasks of all webhooks. Requests never wait for them."""
+
+    def __init__(self, node: NodeServices) -> None:
+        self.store = WebhookStore(node.barrier)
+        self._node = node
+        self._changed = asyncio.Event()
+        self._running: dict[str, _RunningWebhook] = {}
+        node.metrics.readings.append(self._collect_readings)
+
+    def notify_change(self) -> None:
+        """Apply the committed creation, change or deletion of a webhook."""
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Keep the tasks in line with the stored webhooks, until cancelled."""
+        try:
+            while True:
+                self._changed.clear()
+                await self._reconcile()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(RECONCILE_INTERVAL_SECONDS):
+                        await self._changed.wait()
+        finally:
+            running, self._running = self._running, {}
+            await asyncio.gather(*(webhook.tasks.stop() for webhook in running.values()))
+
+    async def _reconcile(self) -> None:
+        ids = self.store.list_ids()
+        for webhook_id in self._running.keys() - ids.values():
+            await self._running[webhook_id].tasks.stop()
+            del self._running[webhook_id]
+        for name, webhook_id in ids.items():
+            if webhook_id not in self._running:
+                self._running[webhook_id] = self._start_webhook(name, webhook_id)
+            self._running[webhook_id].sender.wake.set()
+
+    def _start_webhook(self, name: str, webhook_id: str) -> _RunningWebhook:
+        sender = Sender(self._node, self.store, name, webhook_id)
+        collector = Collector(self._node, self.store, name, webhook_id, sender.wake.set)
+        tasks = LoopSupervisor()
+        tasks.start(f"webhook {name} collector", collector.run)
+        tasks.start(f"webhook {name} sender", sender.run)
+        return _RunningWebhook(name, sender, tasks)
+
+    def _collect_readings(self) -> Iterator[MetricReading]:
+        for webhook_id, webhook in self._running.items():
+            if not self._node.barrier.is_sealed and (state := STATES.get(self.store.view, webhook_id)):
+                yield MetricReading("webhooks.queued", state.queued, (("webhook", webhook.name),))
