@@ -26,6 +26,8 @@ function createContext(signal, route = currentRoute()) {
 		isDirty: () => false,
 		/** Ask before the user leaves while `isDirty()`. */
 		guard: (isDirty) => (context.isDirty = isDirty),
+		/** Functions that return a question while leaving would lose something else (see shown_once.js). */
+		questions: [],
 		/** Run `task` repeatedly while the page is open and visible. The task handles its own errors. */
 		every(intervalMs, task) {
 			setTimeout(async () => {
@@ -63,7 +65,7 @@ export async function openShell(signal) {
 		isMenuOpen: false,
 	};
 	addEventListener("hashchange", (event) => leavePage(state, event), { signal });
-	addEventListener("beforeunload", (event) => state.page?.isDirty() && event.preventDefault(), { signal });
+	addEventListener("beforeunload", (event) => findQuestion(state.page) && event.preventDefault(), { signal });
 	addEventListener("keydown", (event) => handleShortcut(state, event), { signal });
 	openPage(state);
 	return () =>
@@ -110,11 +112,18 @@ async function openSealed(signal) {
 	return () => [view(), StatusRegion(), DialogLayer()];
 }
 
+const DISCARD = {
+	title: "Discard changes?",
+	text: "What you entered on this page has not been saved.",
+	action: "Discard",
+};
+const findQuestion = (page) => page?.questions.map((get) => get()).find(Boolean) ?? (page?.isDirty() && DISCARD);
+
 async function leavePage(state, { oldURL = location.href, newURL = location.href }) {
-	if (state.page?.isDirty()) {
+	const question = findQuestion(state.page);
+	if (question) {
 		history.replaceState(null, "", oldURL);
-		const text = "What you entered on this page has not been saved.";
-		if (!(await confirmAction({ title: "Discard changes?", text, action: "Discard", run() {} }))) return;
+		if (!(await confirmAction({ ...question, run() {} }))) return;
 		history.replaceState(null, "", newURL);
 	}
 	openPage(state);
@@ -160,7 +169,7 @@ async function loadPage(state, signal) {
 	} else if (!route.path || !findPage(route.path)) {
 		await refreshMounts();
 	}
-	const page = findPage(route.path);
+	const page = findPage(route.path, route.query);
 	const module = await page?.load();
 	signal.throwIfAborted();
 	state.id = page?.id;

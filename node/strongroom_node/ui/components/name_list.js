@@ -14,9 +14,9 @@ const SCAN_NAMES = 5000; // per request while a filter needs all names
 /**
  * Load the first page of the list at `path`, and return its view. `target(name)` is a name's route or null, `empty` the
  * view of an empty list, and `columns(info)` returns further columns, given the list's `key_info`.
- * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, icon?: string, empty?: () => any, columns?: (info: object) => object[]}} options
+ * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, query?: object, icon?: string, empty?: () => any, columns?: (info: object) => object[]}} options
  */
-export async function openNameList({ path, signal, target, icon, empty, columns = () => [] }) {
+export async function openNameList({ path, signal, target, query, icon, empty, columns = () => [] }) {
 	const state = { names: new Set(), info: {}, last: "", isComplete: false, filter: "", shown: PAGE_NAMES, error: "" };
 	async function loadPage(limit) {
 		const { keys, key_info: info } = await list(path, { after: state.last, limit }, signal);
@@ -45,7 +45,7 @@ export async function openNameList({ path, signal, target, icon, empty, columns 
 	const NameCell = (name) =>
 		h(
 			target(name) ? "a" : "span",
-			{ class: "entry mono", href: target(name) && link(target(name)) },
+			{ class: "entry mono", href: target(name) && link(target(name), query) },
 			Icon(name.endsWith("/") ? "folder" : icon),
 			name,
 		);

@@ -12,9 +12,9 @@ import { copyText } from "./status.js";
 /** @import { Content } from "../render.js" */
 
 /**
- * Draw a page. `crumbs` are `[text, path]` pairs that together spell the CLI path. `requests` returns the requests
+ * Draw a page. `crumbs` are `[text, path, query]` entries that together spell the CLI path. `requests` returns the requests
  * that "Copy as" offers (see copy_as.js), each with a `label`.
- * @param {{title: string, summary?: Content, badge?: Content, crumbs?: string[][], actions?: Content, requests?: () => object[], tabs?: object[]}} options
+ * @param {{title: string, summary?: Content, badge?: Content, crumbs?: any[][], actions?: Content, requests?: () => object[], tabs?: object[]}} options
  */
 export function Page({ title, summary, badge, crumbs, actions, requests, tabs }, ...content) {
 	document.title = `${title} · Strongroom`;
@@ -56,7 +56,9 @@ function Breadcrumbs(crumbs) {
 		h(
 			"span",
 			null,
-			crumbs.map(([text, target]) => (target ? h("a", { href: link(target) }, text) : h("span", null, text))),
+			crumbs.map(([text, target, query]) =>
+				target ? h("a", { href: link(target, query) }, text) : h("span", null, text),
+			),
 		),
 		Button({ kind: "quiet", icon: "copy", label: "Copy path", onclick: () => copyText(path, "the path") }),
 	);

@@ -5,6 +5,7 @@ import { decodeBase64, isEmpty } from "../field_values.js";
 import { formatDuration, formatLabel, formatTime, formatValue } from "../format.js";
 import { h } from "../render.js";
 import { Button, Notice } from "./basics.js";
+import { download } from "./files.js";
 import { Time } from "./page.js";
 import { SecretValue } from "./secret_value.js";
 import { copyText } from "./status.js";
@@ -20,12 +21,6 @@ const hasText = (value) =>
 		: (isObject(value) || Array.isArray(value)) && Object.values(value).some(hasText);
 const isPEM = (value) => typeof value === "string" && value.startsWith("-----BEGIN");
 
-function download(name, text) {
-	const href = URL.createObjectURL(new Blob([text], { type: "application/x-pem-file" }));
-	Object.assign(document.createElement("a"), { href, download: name }).click();
-	URL.revokeObjectURL(href);
-}
-
 const DownloadButton = (name, text) =>
 	Button({
 		kind: "quiet",
@@ -34,7 +29,8 @@ const DownloadButton = (name, text) =>
 		onclick: () => download(`${name}.pem`, `${text.trim()}\n`),
 	});
 
-const Moment = (time) =>
+/** Draw an exact time, followed by the relative one. */
+export const Moment = (time) =>
 	new Date(time).getTime() > 0
 		? [formatTime(time), " ", h("span", { class: "muted" }, "(", Time(time), ")")]
 		: h("span", { class: "muted" }, "Never");

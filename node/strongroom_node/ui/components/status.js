@@ -31,7 +31,7 @@ export const offerUndo = (offer) => show({ tone: "ok", afterUndo: reload, ...off
 export function isUndoOnPage() {
 	const offer = findOffer();
 	const { path, query } = currentRoute();
-	return path === offer?.path && (offer.view ? query.view === offer.view : query.view !== "edit");
+	return path === offer?.path && (offer.view ? query.view === offer.view : query.view !== "edit" && !query.edit);
 }
 
 export const isUndoKey = (event) =>
@@ -76,6 +76,7 @@ export async function copyText(text, what) {
 		() => true,
 		() => false,
 	);
+	if (isCopied) dispatchEvent(new CustomEvent("exported", { detail: text })); // see shown_once.js
 	if (isCopied) announce(`Copied ${what}.`, "ok", findOffer());
 	else announce("The browser does not allow copying. Select the text instead.", "warning", findOffer());
 	return isCopied;

@@ -2,39 +2,90 @@
 
 import { h } from "../render.js";
 
+/** @typedef {{column?: string, isDescending?: boolean}} Order */
+
+const { compare } = new Intl.Collator("en", { numeric: true });
+
 /**
- * Draw `rows`. A column is `{title, cell(row), class}`; the class `end` aligns right and hides the title, for buttons,
- * and `number` aligns right. `key(row)` identifies a row.
- * @param {{label: string, columns: any[], rows: any[], key?: (row: any) => unknown}} options
+ * Return `rows` in the `order` that the user chose. Rows without a value come last.
+ * @param {any[]} rows
+ * @param {any[]} columns
+ * @param {Order} [order]
  */
-export function Table({ label, columns, rows, key }) {
+export function sortRows(rows, columns, order) {
+	const sortBy = columns.find((column) => column?.sortBy && column.title === order?.column)?.sortBy;
+	if (!sortBy) return rows;
+	const sign = order.isDescending ? -1 : 1;
+	return rows
+		.map((row) => ({ row, value: sortBy(row) }))
+		.sort(({ value: a }, { value: b }) => {
+			if (a == null || b == null) return Number(a == null) - Number(b == null);
+			return sign * (typeof a === "string" ? compare(a, b) : a - b);
+		})
+		.map(({ row }) => row);
+}
+
+function Heading(column, order) {
+	if (!order || !column.sortBy) return h("th", { scope: "col", class: column.class }, h("span", null, column.title));
+	const isCurrent = order.column === column.title;
+	const onclick = () => Object.assign(order, { column: column.title, isDescending: isCurrent && !order.isDescending });
+	return h(
+		"th",
+		{
+			scope: "col",
+			class: column.class,
+			"aria-sort": isCurrent ? (order.isDescending ? "descending" : "ascending") : null,
+		},
+		h("button", { type: "button", class: "sort", onclick }, column.title),
+	);
+}
+
+function Checkbox(label, selection, keys) {
+	const checked = keys.length > 0 && keys.every((key) => selection.has(key));
+	function onchange() {
+		for (const key of keys) checked ? selection.delete(key) : selection.add(key);
+	}
+	return h("input", { type: "checkbox", "aria-label": label, checked, onchange });
+}
+
+/**
+ * Draw `rows`. A column is `{title, cell(row), class, sortBy(row)}`; the class `end` aligns right and hides the title, for
+ * buttons, and `number` aligns right. `key(row)` identifies a row. The table changes two objects that the page keeps:
+ * `order` when the user sorts by a column with `sortBy`, and `selection`, which has the keys of the checked rows.
+ * `limit` applies after sorting.
+ * @param {{label: string, columns: any[], rows: any[], key?: (row: any) => unknown, order?: Order, selection?: Set<any>, nameOf?: (row: any) => unknown, limit?: number}} options
+ */
+export function Table({ label, columns, rows, key, order, selection, nameOf = key, limit }) {
 	const shown = columns.filter(Boolean);
+	const visible = sortRows(rows, shown, order).slice(0, limit);
+	const Cell = (row, column, index) =>
+		h(
+			"td",
+			{ class: column.class, "data-title": index && column.class !== "end" ? column.title : null },
+			column.cell(row),
+		);
 	return h(
 		"table",
-		{ "aria-label": label },
+		{ "aria-label": label, class: selection && "selectable" },
 		h(
 			"thead",
 			null,
 			h(
 				"tr",
 				null,
-				shown.map((column) => h("th", { scope: "col", class: column.class }, h("span", null, column.title))),
+				selection && h("td", { class: "select" }, Checkbox("Select all", selection, visible.map(key))),
+				shown.map((column) => Heading(column, order)),
 			),
 		),
 		h(
 			"tbody",
 			null,
-			rows.map((row) =>
+			visible.map((row) =>
 				h(
 					"tr",
 					{ key: key?.(row) },
-					shown.map((column, index) =>
-						h(
-							"td",
-							{ class: column.class, "data-title": index && column.class !== "end" ? column.title : null },
-							column.cell(row),
-						),
-					),
+					selection && h("td", { class: "select" }, Checkbox(`Select ${nameOf(row)}`, selection, [key(row)])),
+					shown.map((column, index) => Cell(row, column, index)),
 				),
 			),
 		),

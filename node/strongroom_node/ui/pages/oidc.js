@@ -40,7 +40,9 @@ export async function logInWithOIDC(popup, mount, role, signal) {
 		).join("");
 		const redirect = `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
 		const body = { role, redirect_uri: redirect, client_nonce: nonce };
-		const { auth_url: url, poll_interval } = (await send({ method: "POST", path: `auth/${mount}/oidc/auth_url`, body, token: "" })).data;
+		const { auth_url: url, poll_interval } = (
+			await send({ method: "POST", path: `auth/${mount}/oidc/auth_url`, body, token: "" })
+		).data;
 		if (poll_interval) throw new Error("The web UI needs a role with callback_mode=client.");
 		if (!isWebURL(url)) throw new Error(`The role does not exist, or its allowed_redirect_uris lacks ${redirect}`);
 		if (url.includes("response_mode=form_post"))

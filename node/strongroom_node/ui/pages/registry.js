@@ -163,7 +163,9 @@ export const listSecretTabs = (path) =>
 		.filter((page) => page.secretTab)
 		.map((page) => ({ text: page.secretTab.title, href: link(page.path, page.secretTab.query(path)) }));
 
-export function findPage(path) {
+/** Return the page of a route. `?view=all` opens the generated page of a path that also has a handwritten one. */
+export function findPage(path, query = {}) {
 	const mount = findMount(path);
+	if (query.view === "all" && mount) return PAGES.find((page) => page.id === "generic");
 	return PAGES.find((page) => (page.path === path || page.matches?.(path, mount)) && exists(page));
 }

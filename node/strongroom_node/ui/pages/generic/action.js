@@ -10,8 +10,8 @@ import { announce } from "../../components/status.js";
 import { OPERATIONS } from "../../copy_as.js";
 import { fillTemplate } from "../../openapi.js";
 import { h } from "../../render.js";
-import { navigate } from "../../router.js";
 import { buildCrumbs, formatTitle, isAllowed, listSecrets } from "./common.js";
+import { navigate } from "./routes.js";
 
 // Vault's names for operations that destroy something or cannot be reverted.
 const IRREVERSIBLE = /\b(revoke|destroy|trim|tidy(?!-)|merge|batch-delete|rotate-root|replace)\b/;

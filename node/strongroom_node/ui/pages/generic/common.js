@@ -5,7 +5,7 @@ import { splitCrumbs } from "../../components/page.js";
 import { formatLabel } from "../../format.js";
 import { matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
-import { link } from "../../router.js";
+import { buildQuery, link } from "./routes.js";
 
 /** Name an endpoint after the literal segments of its template that follow `base`. */
 export function formatTitle({ template, type }, base) {
@@ -32,7 +32,11 @@ export function buildCrumbs({ mount, path, endpoints }) {
 		if (endpoint?.canList) return prefix;
 		return endpoint?.type === "item" ? prefix.replace(/\/$/, "") : null;
 	};
-	return splitCrumbs(mount.path, path).map(([text, prefix], index) => [text, index ? findTarget(prefix) : prefix]);
+	return splitCrumbs(mount.path, path).map(([text, prefix], index) => [
+		text,
+		index ? findTarget(prefix) : prefix,
+		buildQuery(),
+	]);
 }
 
 /** Return whether the token may use a capability on an endpoint's path. */

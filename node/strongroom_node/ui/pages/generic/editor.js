@@ -9,10 +9,10 @@ import { announce } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
 import { formatField, isEmpty, parseField } from "../../field_values.js";
 import { fillTemplate, matchEndpoint } from "../../openapi.js";
-import { link, navigate } from "../../router.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
 import { buildCrumbs, formatNoun, formatTitle, isAllowed, listSecrets } from "./common.js";
 import { findEditor, pickWritable, readRecord } from "./record.js";
+import { link, navigate } from "./routes.js";
 
 export async function openEditor(page) {
 	const { endpoint, endpoints, values, mount } = page;

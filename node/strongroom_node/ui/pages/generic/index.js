@@ -31,5 +31,5 @@ export default async function openGeneric(page) {
 	if (canList && !isOpen && (type === "list" || path.endsWith("/"))) return openList(context);
 	if (type === "item" && canWrite && isOpen) return openEditor(context);
 	if (type === "action" || isOpen) return openAction(context);
-	return query.view === "edit" ? openEditor(context) : openRecord(context);
+	return query.view === "edit" || query.edit ? openEditor(context) : openRecord(context);
 }

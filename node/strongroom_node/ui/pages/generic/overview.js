@@ -9,9 +9,9 @@ import { formatCLI } from "../../copy_as.js";
 import { formatLabel } from "../../format.js";
 import { fillTemplate, listTopLevel, matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
-import { link } from "../../router.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import { buildCrumbs, canOpen, EndpointLinks, formatNoun, formatTarget, formatTitle, isAllowed } from "./common.js";
+import { buildQuery, link } from "./routes.js";
 
 const PREVIEW_NAMES = 5;
 const INFO_COLUMNS_MAX = 3;
@@ -186,6 +186,7 @@ export async function openList(page) {
 		signal,
 		columns,
 		icon: "file",
+		query: buildQuery(),
 		target: (name) => formatItemPath(endpoint.item, values, name),
 		empty: () =>
 			Empty({

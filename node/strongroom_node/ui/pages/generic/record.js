@@ -9,7 +9,6 @@ import { announce } from "../../components/status.js";
 import { isEmpty } from "../../field_values.js";
 import { fillTemplate, listRelated } from "../../openapi.js";
 import { h } from "../../render.js";
-import { link, navigate } from "../../router.js";
 import { offerRevert } from "../../undo.js";
 import {
 	buildCrumbs,
@@ -21,6 +20,7 @@ import {
 	isAllowed,
 	listSecrets,
 } from "./common.js";
+import { link, navigate } from "./routes.js";
 
 const SHORTCUTS_MAX = 6;
 
@@ -89,7 +89,7 @@ export async function openRecord(page) {
 	const canCreate = endpoint.canWrite && isAllowed(can, endpoint, path, endpoint.needsCreate ? "create" : "update");
 	const isItem = endpoint.type === "item";
 	const name = isItem ? values[endpoint.parameters.at(-1).name] : formatTitle(endpoint, mount.path);
-	const Edit = (text) => Button({ kind: "primary", icon: "edit", href: link(path, { view: "edit" }) }, text);
+	const Edit = (text) => Button({ kind: "primary", icon: "edit", href: link(path, true) }, text);
 	const actions = data && [
 		canDelete &&
 			Button(
