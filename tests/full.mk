@@ -82,6 +82,7 @@ full-pki: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (n
 	  $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_readers.py
 	@STRONGROOM_CERTIFICATES=1000 STRONGROOM_QUESTIONS=10000 $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_cluster.py
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_peer.py
+	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/test_pki_external_keys.py
 
 .PHONY: full-plugins
 full-plugins: $(READY) ## Run plugins built with the Go SDK here and on Vault, and through failures (needs Go and micromamba)

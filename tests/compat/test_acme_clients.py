@@ -11,7 +11,7 @@ import shutil
 import socket
 import ssl
 from base64 import urlsafe_b64encode
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from hashlib import sha256
 from pathlib import Path
 
@@ -20,6 +20,7 @@ from aiohttp import ClientSession, web
 from cryptography import x509
 from support.fakes.acme import Web, running_names
 from support.harness.clusters.cluster import SHAMIR, Cluster, Node, running_cluster
+from support.servers.hsms import running_hsm
 from support.servers.loopback import LoopbackServer
 from support.servers.server import clean_environment
 
@@ -81,12 +82,33 @@ def is_written(cluster: Cluster, node: Node, path: str, fields: dict[str, object
 
 
 @pytest.fixture
-async def server(tmp_path):
+def hsm(request, tmp_path, monkeypatch):
+    """Return the service that holds the CA's key, or None for a key in the mount."""
+    name = getattr(request, "param", "internal")
+    with nullcontext() if name == "internal" else running_hsm(name, tmp_path, monkeypatch) as hsm:
+        yield hsm
+
+
+def list_root_requests(hsm):
+    root = {"common_name": "R", "ttl": "700h"}
+    if hsm is None:
+        return [("pki/root/generate/internal", {**root, "key_type": "ec"})]
+    return [
+        ("sys/external-keys/configs/hsm", hsm.config),
+        ("sys/external-keys/configs/hsm/keys/ca", hsm.create_key("ca", "p256")),
+        ("sys/external-keys/configs/hsm/keys/ca/grants/pki", {}),
+        ("pki/root/generate/kms", {**root, "external_key_ref": "hsm:ca"}),
+    ]
+
+
+@pytest.fixture
+async def server(tmp_path, hsm):
     """Run three nodes with a CA that requires an external account binding, which `bind` creates."""
     generate_certificates(str(tmp_path / "tls"), [])
     async with running_names() as (names, resolver):
         names.addresses = dict.fromkeys(NAMES, HOST)
-        with running_cluster(tmp_path / "cluster", seal=SHAMIR, plan=(1, 1)) as cluster:
+        options = {} if hsm is None else hsm.cluster_options
+        with running_cluster(tmp_path / "cluster", seal=SHAMIR, plan=(1, 1), **options) as cluster:
             async with balanced([node.address for node in cluster], tmp_path / "tls") as (address, statuses):
                 node = cluster.standbys()[0]
                 acme = {
@@ -97,7 +119,7 @@ async def server(tmp_path):
                 }
                 for path, fields in (
                     ("sys/mounts/pki", {"type": "pki", "config": {"allowed_response_headers": HEADERS}}),
-                    ("pki/root/generate/internal", {"common_name": "R", "key_type": "ec", "ttl": "700h"}),
+                    *list_root_requests(hsm),
                     ("pki/roles/web", {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "any"}),
                     ("pki/config/cluster", {"path": f"{address}/v1/pki"}),
                     ("pki/config/acme", acme),
@@ -141,6 +163,7 @@ async def run(folder: Path, *words: str) -> None:
 
 @needs_port
 @pytest.mark.skipif(CERTBOT is None, reason="NO CERTBOT: ACME was tried with a client of our own only")
+@pytest.mark.parametrize("hsm", ["internal", "softhsm", "transit"], indirect=True)
 async def test_certbot_obtains_a_certificate_with_external_account_binding(server, tmp_path):
     binding = server.bind()
     directory = f"--server={server.directory}"

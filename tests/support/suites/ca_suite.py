@@ -6,11 +6,14 @@ The suite works with any source of keys, and with a node in this process or with
 import asyncio
 import itertools
 import json
+import shutil
 import subprocess
 import time
 import urllib.error
 import urllib.request
 from base64 import b64encode
+
+import pytest
 
 
 class NodeAPI:
@@ -25,7 +28,8 @@ class NodeAPI:
         return response and response.data
 
     async def fetch(self, path):
-        return (await self.node.request("read", path)).raw.body
+        response = await self.node.request("read", path)
+        return response.raw and response.raw.body
 
 
 class HTTPFailed(AssertionError):
@@ -87,8 +91,21 @@ class Hierarchy:
         self.issuing_serial = signed["serial_number"]
         imported = await self.api.write("issuing/intermediate/set-signed", certificate=signed["certificate"])
         assert imported["imported_issuers"]
+        if issuing_key.get("use_pss"):
+            await self.api.write("issuing/issuer/default", revocation_signature_algorithm="SHA256WithRSAPSS")
+            await self.api.fetch("issuing/crl/rotate")
         role = {**(leaf_key or {"key_type": "ec"}), **_select_signature_fields(issuing_key)}
         await self.api.write("issuing/roles/web", allow_any_name=True, ttl="1h", key_usage="DigitalSignature", **role)
+
+    async def create_external(self, hsm, root_kind, issuing_kind):
+        """Create both CAs with keys that are generated in an HSM, which has `config` and `create_key`."""
+        await self.api.write("sys/external-keys/configs/hsm", **hsm.config)
+        requests = []
+        for mount, kind in (("root", root_kind), ("issuing", issuing_kind)):
+            await self.api.write(f"sys/external-keys/configs/hsm/keys/{mount}", **hsm.create_key(mount, kind))
+            await self.api.write(f"sys/external-keys/configs/hsm/keys/{mount}/grants/{mount}")
+            requests.append({"external_key_ref": f"hsm:{mount}", "use_pss": kind == "rsa-pss"})
+        await self.create("kms", *requests)
 
     async def issue(self, name):
         issued = await self.api.write("issuing/issue/web", common_name=f"{name}.example.com")
@@ -137,3 +154,16 @@ class Hierarchy:
 
 def _select_signature_fields(fields):
     return {name: value for name, value in fields.items() if name in {"use_pss", "signature_bits"}}
+
+
+class ExternalCASuite:
+    """A part of `ExternalKeySuite`, whose fixtures it uses."""
+
+    @pytest.mark.integration
+    @pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: no other program verified the signatures")
+    @pytest.mark.parametrize("kinds", [("rsa", "p256"), ("p384", "rsa-pss")], ids="-".join)
+    async def test_openssl_verifies_a_root_and_an_intermediate_ca(self, node, hsm, tmp_path, kinds):
+        hierarchy = Hierarchy(NodeAPI(node), tmp_path)
+        await hierarchy.mount()
+        await hierarchy.create_external(hsm, *kinds)
+        await hierarchy.check()
