@@ -1,9 +1,11 @@
-"""The PKI workloads of the `certificates` plan. Keys are P-256 unless stated otherwise."""
+"""The PKI and ML-DSA workloads of the `certificates` plan. Keys are P-256 unless stated otherwise."""
 
+import atexit
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import partial
+from functools import cache, partial
 from typing import Any
 from urllib.parse import quote
 
@@ -12,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509 import ocsp
+from support.servers.transit_server import TransitServer, running_transit_server
 
 from benchmarks.macro.workloads import ITEMS, Items, Server, Workload, encode_request
 from strongroom_node.sdk.parsing.encoding import encode_base64
@@ -37,6 +40,48 @@ def create_ca(server: Server, _size: int, mount: str = MOUNT) -> Items:
         server.request("POST", f"{mount}/roles/{name}", {**ROLE, **role_fields})
     key = load_pem_private_key(root["private_key"].encode(), None)
     return [x509.load_pem_x509_certificate(root["certificate"].encode()), key]
+
+
+@cache
+def start_hsm() -> TransitServer:
+    """Start the OpenBao whose transit engine holds the external key of every server. It runs until the exit."""
+    stack = ExitStack()
+    atexit.register(stack.close)
+    hsm = stack.enter_context(running_transit_server("openbao"))
+    hsm.request("POST", "sys/mounts/transit", {"type": "transit"})
+    hsm.request("POST", "transit/keys/ca", {"type": "ecdsa-p256"})
+    return hsm
+
+
+def create_external_ca(server: Server, _size: int) -> Items:
+    """Create a root CA whose key is in a transit server, and return the body of an issue request."""
+    hsm = start_hsm()
+    config = "sys/external-keys/configs/hsm"
+    for path, fields in (
+        ("sys/mounts/pki-external", {"type": "pki"}),
+        (config, {"plugin": "transit", "address": hsm.address, "token": hsm.token, "mount_path": "transit"}),
+        (f"{config}/keys/ca", {"name": "ca", "version": 1}),
+        (f"{config}/keys/ca/grants/pki-external", {}),
+        ("pki-external/root/generate/kms", {"common_name": "Root", "external_key_ref": "hsm:ca", "ttl": "700h"}),
+        ("pki-external/roles/stored", {**ROLE, **ROLES["stored"]}),
+    ):
+        server.request("POST", path, fields)
+    return [ISSUE_BODY]
+
+
+def create_mldsa_ca(server: Server, _size: int) -> Items:
+    """Create an ML-DSA root CA for ML-DSA leaves, and return the body of an issue request."""
+    key = {"key_type": "mldsa", "key_bits": 65}
+    server.request("POST", "sys/mounts/pki-mldsa", {"type": "pki"})
+    server.request("POST", "pki-mldsa/root/generate/internal", {"common_name": "Root", "ttl": "700h", **key})
+    server.request("POST", "pki-mldsa/roles/stored", {**ROLE, **key})
+    return [ISSUE_BODY]
+
+
+def create_mldsa_key(server: Server, _size: int) -> Items:
+    """Create an ML-DSA transit key, and return the bodies of sign requests. The time depends on the message."""
+    server.request("POST", "transit/keys/mldsa", {"type": "mldsa-65"})
+    return [{"input": encode_base64(number.to_bytes(64))} for number in range(ITEMS)]
 
 
 def prepare_issue_body(server: Server, size: int) -> Items:
@@ -148,6 +193,20 @@ CERTIFICATES: dict[str, Workload | Revocation | GetWorkload] = {
             "pki/issue/rsa",
             prepare_issue_body,
             dict,
+        ),
+        Workload(
+            "pki-issue-external",
+            "pki-issue with the CA's key in a transit server",
+            "POST",
+            "pki-external/issue/stored",
+            create_external_ca,
+            dict,
+        ),
+        Workload(
+            "pki-issue-mldsa", "pki-issue with ML-DSA-65 keys", "POST", "pki-mldsa/issue/stored", create_mldsa_ca, dict
+        ),
+        Workload(
+            "sign-mldsa", "sign with an ML-DSA-65 transit key", "POST", "transit/sign/mldsa", create_mldsa_key, dict
         ),
         GetWorkload(
             "pki-ocsp",

@@ -322,9 +322,12 @@ path "kv/metadata/*"          { capabilities = ["read", "list"] }
 path "transit/encrypt/bench"  { capabilities = ["update"] }
 path "transit/decrypt/bench"  { capabilities = ["update"] }
 path "transit/sign/signer"    { capabilities = ["update"] }
+path "transit/sign/mldsa"     { capabilities = ["update"] }
 path "auth/token/create"      { capabilities = ["update"] }
 path "pki/*"                  { capabilities = ["update"] }
 path "pki-full/revoke"        { capabilities = ["update"] }
+path "pki-external/issue/*"   { capabilities = ["update"] }
+path "pki-mldsa/issue/*"      { capabilities = ["update"] }
 """
 """The policy of the workloads' token, in addition to `default`."""
 
