@@ -1,7 +1,11 @@
 """Subscribers on real nodes see every event once and in order when the leader is killed."""
 
+import asyncio
+
 import pytest
+from support.harness.clients.subscriber import subscribe
 from support.harness.clusters.cluster import running_cluster
+from support.harness.clusters.tls_cluster import running_tls_cluster
 from support.harness.clusters.workers import only_workers, workers
 from support.suites.event_suite import check_events
 
@@ -17,3 +21,15 @@ async def test_subscribers_resume_through_workers(tmp_path):
     with running_cluster(tmp_path, binary=only_workers(tmp_path)) as cluster:
         cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
         await check_events(cluster, rate=100, writes=200)
+
+
+async def test_subscriber_with_tls_is_told_when_its_node_stops(tmp_path):
+    with running_tls_cluster(tmp_path) as cluster:
+        standby = cluster.standbys()[0]
+        cluster.root(standby, "PUT", "sys/mounts/events", {"type": "kv"})
+        async with subscribe(f"https://127.0.0.1:{cluster.get_tls_port(standby)}", cluster.token, ssl=False) as client:
+            cluster.root(standby, "PUT", "events/a", {"a": "b"})
+            assert await client.receive_path() == "events/a"
+            stopped = asyncio.create_task(asyncio.to_thread(cluster.stop, standby))
+            assert await client.expect_close() in {1001, 1013}
+        assert await stopped == 0

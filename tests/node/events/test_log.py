@@ -4,7 +4,7 @@ import pytest
 
 from strongroom_node.events import log as log_module
 from strongroom_node.events.event import generate_event_id
-from strongroom_node.events.log import EventsLost
+from strongroom_node.events.log import EventLog, EventsLost
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -71,3 +71,13 @@ async def test_recording_does_not_start_while_a_node_is_older(node, monkeypatch)
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     with pytest.raises(BadRequest, match="storage format 4"):
         await node.log.start_recording()
+
+
+@pytest.mark.parametrize("hook", ["on_state_replaced", "on_role_changed"])
+async def test_recording_that_another_store_or_site_started_is_noticed(node, hook):
+    await node.put("before")
+    await EventLog(node.core.store.barrier, node.now).start_recording()
+    position = node.log.get_position()
+    getattr(node.core, hook)()
+    await node.put("after")
+    assert read_types(node, position) == ["kv-v2/data-write"]

@@ -22,6 +22,7 @@ KV_V2 = {"type": "kv", "options": {"version": "2"}}
 
 @pytest.fixture(autouse=True)
 def short_ticks(monkeypatch):
+    """Autouse fixtures run first, so the node starts with this interval."""
     monkeypatch.setattr(feed, "TICK_SECONDS", 0.02)
 
 
@@ -123,14 +124,24 @@ async def test_subscribing_needs_read_and_starts_no_recording_without_it(node):
     assert not node.log.is_recording
 
 
-@pytest.mark.parametrize("cause", ["revoked", "expired", "policy"])
-async def test_subscription_closes_when_its_token_loses_access(node, cause):
-    token = await create_token(node, "", format_policy(), ttl="1h")
+@pytest.mark.parametrize("cause", ["revoked", "expired", "entity disabled", "policy"])
+async def test_subscription_closes_when_its_token_loses_access(node, monkeypatch, cause):
+    await node.request("update", "auth/token/roles/app", allowed_entity_aliases="app", allowed_policies="admin")
+    await node.policy("admin", format_policy())
+    auth = (await node.request("update", "auth/token/create/app", entity_alias="app", ttl="1h")).auth
+    token = auth.client_token
+    if cause == "policy":  # without ticks, only the check before a delivery can notice it
+        monkeypatch.setattr(feed, "TICK_SECONDS", 3600)
+        event_feed = node.core.components.event_feed
+        tick_count = event_feed.tick_count
+        await wait_until(lambda: event_feed.tick_count > tick_count)
     async with node.subscribe(token) as subscriber:
         if cause == "revoked":
             await node.request("update", "auth/token/revoke", token=token)
         elif cause == "expired":
             node.time += 3601
+        elif cause == "entity disabled":
+            await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
         else:
             await node.policy("admin", format_policy().partition("\n")[2])
             await node.put("app")

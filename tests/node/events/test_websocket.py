@@ -92,8 +92,8 @@ async def test_client_that_does_not_read_is_told_and_delays_no_other(node, monke
 async def test_stopping_listener_closes_its_subscriptions(node):
     async with node.subscribe("root") as subscriber:
         drained = asyncio.create_task(node.edge.listener.drain(60))
+        await wait_until(lambda: node.edge.listener.is_draining)
         await node.put("app")
-        await subscriber.receive()
         assert await subscriber.expect_close() == 1001
     await drained
 

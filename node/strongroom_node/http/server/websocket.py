@@ -56,10 +56,10 @@ class WebSocketConnection(asyncio.Protocol):
     async def _send_frames(self, frames: AsyncIterator[bytes], is_draining: Callable[[], bool]) -> None:
         try:
             async for chunk in frames:
-                self._write(chunk)
                 if is_draining():
                     self._close(CloseReason.GOING_AWAY, "this node is stopping; retry on another node")
-                elif not self._writable.is_set() and not await _wait(self._writable, STALL_SECONDS_MAX):
+                self._write(chunk)
+                if not self._writable.is_set() and not await _wait(self._writable, STALL_SECONDS_MAX):
                     self._close(TOO_SLOW, f"the client has read nothing for {STALL_SECONDS_MAX:.0f} seconds")
         except Exception:
             self._close(CloseReason.INTERNAL_ERROR, "internal error")

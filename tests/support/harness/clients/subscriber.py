@@ -57,9 +57,9 @@ class Subscriber:
 
 
 @asynccontextmanager
-async def subscribe(address, token, pattern="*", prefix="", **query):
+async def subscribe(address, token, pattern="*", prefix="", *, ssl=True, **query):
     """Subscribe in the namespace at `prefix`. Raises aiohttp.WSServerHandshakeError if the server rejects it."""
     url = f"{address}/v1/{prefix}sys/events/subscribe/{pattern}"
     options = {"params": {"json": "true", **query}, "headers": {"X-Vault-Token": token}, "autoping": False}
-    async with aiohttp.ClientSession() as session, session.ws_connect(url, **options) as websocket:
+    async with aiohttp.ClientSession() as session, session.ws_connect(url, ssl=ssl, **options) as websocket:
         yield Subscriber(websocket)
