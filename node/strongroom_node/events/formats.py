@@ -64,7 +64,7 @@ def encode_protobuf(logged: LoggedEvent, cluster_id: str) -> bytes:
 
 
 def _build_metadata(logged: LoggedEvent, cluster_id: str) -> dict[str, Any]:
-    return {**logged.event.metadata, "vault_index": format_index_header(cluster_id, logged.index)}
+    return {**logged.event.metadata, "vault_index": format_index_header(cluster_id, logged.log_index)}
 
 
 def _omit_empty(fields: dict[str, Any]) -> dict[str, Any]:

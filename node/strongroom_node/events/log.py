@@ -42,7 +42,7 @@ class LoggedEvent(NamedTuple):
     """An event, and the index at which this site's log committed it."""
 
     event: Event
-    index: int
+    log_index: int
 
 
 class EventLog:

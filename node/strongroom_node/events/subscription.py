@@ -33,11 +33,11 @@ LOST_MESSAGE: Final = "the events after this position are not available; read th
 class SubscriberAccess(Protocol):
     """A caller's current permissions. Both checks raise PolicyNotCompiled until `compile_policies` has run."""
 
-    def require_subscription(self) -> None:
-        """Raise PermissionDenied or NamespaceLocked unless the caller could still subscribe."""
+    def authorize(self) -> Callable[[Event], bool]:
+        """Return the check whether the caller may see an event, which is valid until the next await.
 
-    def is_event_allowed(self, event: Event) -> bool:
-        """Return whether the caller may see an event."""
+        Raises PermissionDenied or NamespaceLocked if the caller could no longer subscribe.
+        """
 
     async def compile_policies(self, event: Event | None) -> None:
         """Compile what the checks need for the subscription, and for an event."""
@@ -96,17 +96,16 @@ class Subscription:
         frames: list[bytes] = []
         event: Event | None = None
         deadline = time.perf_counter() + TURN_SECONDS
+        is_allowed: Callable[[Event], bool] | None = None
         try:
-            if is_checked := tick != self._checked_tick:
-                self._access.require_subscription()
+            if tick != self._checked_tick:
+                is_allowed = self._access.authorize()
                 self._checked_tick = tick
             while (cached := self._feed.get_next(position)) is not None:
                 event = cached.logged.event
                 if self._selector.matches(event):
-                    if not is_checked:  # before each delivery, so that no event follows a revocation
-                        self._access.require_subscription()
-                        is_checked = True
-                    if self._access.is_event_allowed(event):
+                    is_allowed = is_allowed or self._access.authorize()  # in each turn: no event follows a revocation
+                    if is_allowed(event):
                         frames.append(self._get_frame(cached))
                 position = event.id
                 if time.perf_counter() >= deadline:

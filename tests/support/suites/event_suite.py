@@ -58,15 +58,17 @@ async def _follow(cluster: Cluster, token: str, position: str, first_node, paths
 
 async def check_events(cluster: Cluster, rate: int, writes: int) -> None:
     """Kill the leader half-way through about `writes` writes at `rate` per second, with a subscriber on each node."""
-    cluster.root(cluster.leader(), "PUT", "sys/mounts/kv", {"type": "kv"})
-    for node in cluster:  # so that the next leader has once found recording off
-        cluster.activate(node)
-        cluster.root(node, "PUT", "kv/early", {"a": "b"})
-    leader, standby = cluster.leader(), cluster.standbys()[0]
+    leader = cluster.leader()
+    cluster.root(leader, "PUT", "sys/mounts/kv", {"type": "kv"})
+    cluster.root(leader, "PUT", "kv/early", {"a": "b"})  # this node finds recording off, and is not the one to start it
+    cluster.root(leader, "PUT", "sys/step-down")
+    cluster.wait(lambda: cluster.leader() is not leader, "another node is active")
+    standby = next(node for node in cluster.standbys() if node is not leader)
     cluster.root(leader, "PUT", "sys/policies/acl/events", {"policy": format_policy("kv/open/*")})
     token = cluster.root(leader, "PUT", "auth/token/create", {"policies": ["events"]}).body["auth"]["client_token"]
     async with subscribe(standby.address, token) as subscriber:  # a standby starts the recording
         position = subscriber.position
+    cluster.activate(leader)
     writers, received = _Writers(cluster, rate), [[] for _ in cluster]
     async with asyncio.timeout(240), asyncio.TaskGroup() as tasks:
         for node, paths in zip(cluster, received, strict=True):

@@ -98,13 +98,13 @@ class WebSocketConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Handle the client's frames. A malformed one closes the connection."""
-        if self._decoder is None:
+        if (decoder := self._decoder) is None:
             return
-        self._decoder.receive_bytes(data)
+        decoder.receive_bytes(data)
         try:
-            for frame in self._decoder.received_frames():
+            for frame in decoder.received_frames():
                 self._handle_frame(frame)
-                if self._decoder is None:
+                if self._decoder is not decoder:
                     break
         except ParseFailed as error:
             self._reject(error.code, f"malformed frame: {error}")

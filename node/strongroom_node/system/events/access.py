@@ -1,9 +1,13 @@
 """Decide which events a subscriber may see, by its current token and policies."""
 
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.links import DescendantAccess
+from strongroom_node.core.mounts.router import Router
 from strongroom_node.events.event import Event
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
@@ -12,6 +16,13 @@ from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
+
+
+class _Rules(NamedTuple):
+    """The caller's ACL in one namespace, and the router that knows the spellings of its paths."""
+
+    acl: ACL
+    router: Router
 
 
 class TokenEventAccess:
@@ -26,25 +37,25 @@ class TokenEventAccess:
         self._parameters = request.data
         self._fields = {} if request.declaration is None else request.declaration.fields
 
-    def require_subscription(self) -> None:
-        """Raise PermissionDenied or NamespaceLocked unless the caller could still subscribe."""
+    def authorize(self) -> Callable[[Event], bool]:
+        """Return the check for events. Raises PermissionDenied or NamespaceLocked if the caller could not subscribe."""
         try:
-            with self._descendants.keep_open(self._namespace_id) as components:
-                acl = self._get_acl(components)
+            rules = self._get_rules(self._namespace_id)
         except NotFound:
             raise PermissionDenied from None
-        if not acl.check(Operation.READ, self._path, self._parameters, fields=self._fields).allowed:
+        if not rules.acl.check(Operation.READ, self._path, self._parameters, fields=self._fields).allowed:
             raise PermissionDenied
+        return partial(self._is_event_allowed, {self._namespace_id: rules})
 
-    def is_event_allowed(self, event: Event) -> bool:
+    def _is_event_allowed(self, rules_by_namespace: dict[str, _Rules], event: Event) -> bool:
         """Return whether the caller has `list`, and `subscribe` for the event's type, on the event's path."""
-        path = event.path
         try:
-            with self._descendants.keep_open(event.namespace_id) as components:
-                acl = self._get_acl(components)
-                if acl.is_root or not path:
-                    return acl.is_root
-                spelling = components.router.find_spelling(path)
+            if event.namespace_id not in rules_by_namespace:
+                rules_by_namespace[event.namespace_id] = self._get_rules(event.namespace_id)
+            (acl, router), path = rules_by_namespace[event.namespace_id], event.path
+            if acl.is_root or not path:
+                return acl.is_root
+            spelling = router.find_spelling(path)
         except (NotFound, NamespaceLocked, PermissionDenied):  # also for a namespace that is no descendant
             return False
         if spelling is not None:
@@ -66,9 +77,11 @@ class TokenEventAccess:
             if (spelling := components.router.find_spelling(path)) is not None:
                 await components.acl_resolver.load_spelling(acl, spelling)
 
-    def _get_acl(self, components: Components) -> ACL:
-        components.descendants.require_unlocked()
-        return components.acl_resolver.get_acl(*self._authenticate(components), inline=False)
+    def _get_rules(self, namespace_id: str) -> _Rules:
+        with self._descendants.keep_open(namespace_id) as components:
+            components.descendants.require_unlocked()
+            acl = components.acl_resolver.get_acl(*self._authenticate(components), inline=False)
+            return _Rules(acl, components.router)
 
     def _authenticate(self, components: Components) -> tuple[TokenEntry, tuple[str, ...]]:
         """Return the token's entry and its entity's policies. Raises PermissionDenied."""
