@@ -31,7 +31,7 @@ _GENERATE_ROOT: Final = (
     ' "operator generate-root".'
 )
 _START_OVER: Final = (
-    "Without recovery keys none can be generated later: fix the cause, empty the storage, and initialize again."
+    "Without a token or recovery keys, no one can log in: fix the cause, empty the storage, and initialize again."
 )
 
 

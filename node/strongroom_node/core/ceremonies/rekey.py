@@ -78,17 +78,44 @@ class Rekey:
         An authorized caller (`is_authorized`) may replace a rekey that was started without a token.
         """
         self._require_unsealed()
-        if body.backup and not body.pgp_keys:
-            raise BadRequest("cannot request a backup of the new keys without providing PGP keys for encryption")
-        if body.pgp_keys and len(body.pgp_keys) != body.secret_shares:
-            raise BadRequest("incorrect number of PGP keys for rekey")
+        _check_pgp_keys(body)
         require_replaceable(self._progress, "rekey", is_authorized=is_authorized)
         parameters = await self._validate_request(body)
         await self._key_store.run_exclusive(
             lambda: self._start_rekey(RekeyProgress(parameters, random_uuid(), is_guarded=is_authorized))
         )
         warnings = [warning for list_warnings in self._warning_sources for warning in list_warnings()]
+        if self.lacks_recovery_keys:
+            warnings.append("There are no recovery keys yet. Create them with sys/rotate/recovery/init instead.")
         return self.get_status() | ({"warnings": warnings} if warnings else {})
+
+    @property
+    def lacks_recovery_keys(self) -> bool:
+        """Return whether this is the recovery rekey of a cluster that was initialized without recovery keys."""
+        return self._is_recovery and self._key_store.seal.stores_keys and self._key_store.read_share_plan() == NO_PLAN
+
+    async def create_first_keys(self, body: RekeyBody) -> dict[str, Any]:
+        """Generate the first recovery keys, for which there are no old shares to collect. Raises BadRequest.
+
+        The caller must have checked a token, which is the only authorization.
+        """
+        _check_pgp_keys(body)
+        parameters = await self._validate_request(body)
+
+        async def step() -> dict[str, Any]:
+            self._require_unsealed()
+            if not self.lacks_recovery_keys:
+                raise BadRequest("recovery keys exist already")
+            progress = RekeyProgress(parameters, random_uuid(), is_guarded=True)
+            await self._start_rekey(progress)
+            try:
+                response = await self._generate_new_key(progress)
+            except BaseException:
+                self.reset()
+                raise
+            return response | {"t": parameters.plan.threshold, "n": parameters.plan.shares}
+
+        return await self._key_store.run_exclusive(step)
 
     def add_warning_source(self, list_warnings: Callable[[], list[str]]) -> None:
         """Add a function that returns warnings for the operator who starts a rekey."""
@@ -302,6 +329,13 @@ class Rekey:
     def _require_unsealed(self) -> None:
         with translate_errors():
             self._key_store.barrier.require_unsealed()
+
+
+def _check_pgp_keys(body: RekeyBody) -> None:
+    if body.backup and not body.pgp_keys:
+        raise BadRequest("cannot request a backup of the new keys without providing PGP keys for encryption")
+    if body.pgp_keys and len(body.pgp_keys) != body.secret_shares:
+        raise BadRequest("incorrect number of PGP keys for rekey")
 
 
 def require_replaceable(attempt: RekeyProgress | RootGeneration | None, name: str, *, is_authorized: bool) -> None:

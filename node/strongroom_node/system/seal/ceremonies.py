@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
+from strongroom_node.core.ceremonies.bodies import RekeyBody, parse_body
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.path import Handler, Path, Where
@@ -73,6 +74,16 @@ async def authorize_step(engine: "SystemEngine", request: Request, family: Cerem
     raise InvalidToken() if request.token else PermissionDenied()
 
 
+async def _require_sudo(engine: "SystemEngine", request: Request) -> None:
+    """Raise PolicyDenied without `sudo`. The holder of the first recovery keys can generate a root token."""
+    if request.auth is not None:
+        acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
+        if acl.check(request.operation, request.path, request.data).sudo:
+            return
+    request.is_allowed = False
+    raise PolicyDenied
+
+
 def _create_handler(endpoint: str, method: str) -> Handler:
     family = CeremonyFamily.REKEY if endpoint.startswith("sys/rekey") else CeremonyFamily.GENERATE_ROOT
 
@@ -80,12 +91,16 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
+        is_authorized = await authorize_step(engine, request, family)
+        seal_manager = engine.core.seal_manager
+        # Only the path that needs a token returns first keys. Vault's clients would also discard them on the other.
+        is_recovery_init = method == "POST" and request.relative == "rotate/recovery/init"
+        if is_recovery_init and seal_manager.rekey_recovery.lacks_recovery_keys:
+            await _require_sudo(engine, request)
+            keys = await seal_manager.rekey_recovery.create_first_keys(parse_body(RekeyBody, body))
+            return Response(data=keys, flat=True)
         response = await endpoints.handle_ceremony_request(
-            engine.core.seal_manager,
-            method,
-            endpoint,
-            body,
-            is_authorized=await authorize_step(engine, request, family),
+            seal_manager, method, endpoint, body, is_authorized=is_authorized
         )
         return None if response is None else Response(data=response, flat=True)
 
