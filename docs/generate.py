@@ -58,6 +58,23 @@ TYPES: Mapping[Reader, str] = {
     telemetry._parse_period: "duration or `none`",
 }
 
+INITIALIZE = """\
+Each named stanza holds named `request` blocks, which \
+[configure a new cluster](../operations/initialize.md#from-the-configuration). A request has an `operation` (`create`, \
+`update`, `patch`, `read`, `list`, `scan` or `delete`) and a `path`. It may have `data`, `headers`, `allow_failure`, \
+and a `token` instead of the root token. `when = false` skips a request or a stanza.
+
+Any value may be `{ eval_source = "SOURCE", eval_type = "TYPE", ... }`. The types are `string`, `int`, `float64`, \
+`bool`, `[]string`, `map` and `any`.
+
+| Source | Parameters |
+|---|---|
+| `env` | `env_var`, `require_present` |
+| `file` | `path` of up to 1 MiB of text. A final line break is part of the value |
+| `request`, `response` | `initialize_name`, `request_name` or `response_name`, and a `field_selector` such as \
+`["data", "id"]` |
+| `template` | `template` and `data`. A Go template also sees `.requests` and `.responses`, by stanza and request |"""
+
 
 def format_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Format a Markdown table, omitting the columns that are empty."""
@@ -186,6 +203,8 @@ def build_configuration_page() -> Iterator[str]:
     yield "Each [seal](seals/README.md) has a page with its settings and environment variables."
     yield "## `audit`"
     yield "See [audit logging](../operations/audit-logging.md#declare-devices-in-the-configuration)."
+    yield "## `initialize`"
+    yield INITIALIZE
     yield "## `telemetry`"
     yield format_settings(telemetry.TelemetryConfig, availability.TELEMETRY_PREFIXES)
     yield "## `user_lockout`"

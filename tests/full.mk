@@ -120,3 +120,7 @@ full-ui: $(READY) ## The web UI with every engine, policy, change and colour sch
 .PHONY: full-webhooks
 full-webhooks: $(READY) ## Deliver 300 events through an outage and a failover, and promote a secondary with a queue
 	@$(BIN)/pytest -m slow $(ARGS) tests/faults/test_webhooks.py
+
+.PHONY: full-initialize
+full-initialize: $(READY) ## Start clusters from `initialize` stanzas, with kills at each step, simulated and real (needs micromamba)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/sim/test_self_init.py tests/faults/test_self_init.py tests/compat/test_self_init_peer.py

@@ -17,7 +17,6 @@ KNOWN_STORAGE_TYPES: Final = frozenset({
 IGNORED_BLOCKS: Final = frozenset(
     {
         "entropy",
-        "initialize",
         "kms_library",
         "plugin",
         "replication",

@@ -11,6 +11,7 @@ from strongroom_node.config.addresses import AddressInvalid, expand_template
 from strongroom_node.config.audit import check_audit_devices, decode_audit_device
 from strongroom_node.config.decode import decode_block, iter_stanzas
 from strongroom_node.config.environment import apply_environment
+from strongroom_node.config.initialize.stanza import InitialRequest, decode_initialize
 from strongroom_node.config.listener import ListenerConfig, decode_listener
 from strongroom_node.config.local_copy import with_default_copy_path
 from strongroom_node.config.notices import collect_notices
@@ -32,6 +33,7 @@ _BLOCKS: Final = frozenset(
         *_STORAGE,
         "audit",
         "listener",
+        "initialize",
         "seal",
         "telemetry",
         "service_registration",
@@ -65,6 +67,7 @@ class _MergedSettings:
     listeners: list[tuple[ListenerConfig, SourceLocation]] = field(default_factory=list)
     seals: list[SealConfig] = field(default_factory=list)
     audit_devices: list[DeviceDeclaration] = field(default_factory=list)
+    initialize: list[InitialRequest] = field(default_factory=list)
     lockout: dict[str, dict[str, Any]] = field(default_factory=dict)
     registrations: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     locations: dict[str, SourceLocation] = field(default_factory=dict)
@@ -136,6 +139,7 @@ def _finalize_config(
         listeners=tuple(listener for listener, _ in state.listeners),
         seals=tuple(state.seals),
         audit_devices=tuple(state.audit_devices),
+        initialize=tuple(state.initialize),
         service_registration=state.registrations,
         user_lockout={**base.user_lockout, **state.lockout},
     )
@@ -174,6 +178,8 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
         _set_stanza(state, "telemetry", decode_telemetry(block.body, report), report, block)
     for block in iter_stanzas(tree, "service_registration"):
         state.registrations |= decode_registration(block, report)
+    for block in iter_stanzas(tree, "initialize"):
+        state.initialize += decode_initialize(block, state.initialize, report)
     for block in iter_stanzas(tree, "user_lockout"):
         _add_lockout(state, block, report)
     for item in tree.items:

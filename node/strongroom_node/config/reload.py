@@ -12,6 +12,7 @@ RELOADABLE_SETTINGS: Final = frozenset(
         "audit_file_dirs",
         "allow_audit_log_prefixing",
         "enable_unauthenticated_access",
+        "initialize",  # only read at startup, and meant to be removed afterwards
         "introspection_endpoint",
         "log_level",
         "log_requests_level",

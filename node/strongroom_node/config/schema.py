@@ -8,6 +8,7 @@ from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import values
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.decode import collect_readers, setting
+from strongroom_node.config.initialize.stanza import InitialRequest
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.storage import StorageConfig
@@ -61,6 +62,8 @@ class ServerConfig:
     listeners: tuple[ListenerConfig, ...] = ()
     seals: tuple[SealConfig, ...] = ()
     audit_devices: tuple[DeviceDeclaration, ...] = ()
+    initialize: tuple[InitialRequest, ...] = ()
+    """The requests of all `initialize` stanzas, in order."""
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)
     user_lockout: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     """Vault's lockout settings, keyed by `all`, `userpass`, `ldap` or `approle`. Durations are in seconds."""

@@ -5,7 +5,7 @@ import os
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -26,6 +26,7 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening
 from strongroom_node.quotas.bucket import RateLimitBuckets
+from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
@@ -60,6 +61,9 @@ from strongroom_node.workers.pool import WorkerPool
 from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage import process_memory
 
+if TYPE_CHECKING:
+    from strongroom_node.server.self_init.evaluation import ValueEvaluator
+
 DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""
 
@@ -72,12 +76,24 @@ _log = structlog.get_logger("server")
 class ServerNode:
     """A server without its process handling: built from a plan, then started, reloaded and stopped."""
 
-    def __init__(self, options: ServerOptions, plan: ServerPlan, log: ServerLog, root_token: str) -> None:
-        """Open the store and build the core. `root_token` is set only for a dev server. Raises StorageError."""
+    def __init__(
+        self,
+        options: ServerOptions,
+        plan: ServerPlan,
+        log: ServerLog,
+        root_token: str,
+        evaluator: "ValueEvaluator | None" = None,
+    ) -> None:
+        """Open the store and build the core. Raises StorageError.
+
+        `root_token` is set only for a dev server, and `evaluator` only if there are `initialize` stanzas.
+        """
+        self._evaluator = evaluator
         self.options, self.plan, self._log = options, plan, log
         self.config: ServerConfig = plan.config
         check_audit_files(self.config)
         self.failure: BaseException | None = None
+        self.self_init_failure: str | None = None
         self.ended = asyncio.Event()
         self.is_locked = False
         self.listeners: list[Listener] = []
@@ -118,7 +134,10 @@ class ServerNode:
                 self.core, self.listeners, self._log, str(shared.file.parent), lambda: self.is_locked
             )
             self.workers = WorkerPool(self.core, shared, handlers, shared_memory, workers)
-        self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: log.lines_lost)))
+        self._register_metrics()
+
+    def _register_metrics(self) -> None:
+        self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: self._log.lines_lost)))
         self.metrics.readings += [
             lambda: collect_cheap_readings(self.core),
             self._runtime.readings,
@@ -176,6 +195,7 @@ class ServerNode:
                 await self.core.mount_manager.disable(self.core.components.mounts.all()["secret/"])
             if self.options.dev_plugin_dir:
                 await register_development_plugins(self.core.components)
+        initialize = await self._prepare_self_init()
         for number, config in enumerate(self.config.listeners):
             create_bootstrap_certificate(config)
             listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
@@ -187,12 +207,34 @@ class ServerNode:
         if self.workers is not None:
             self.workers.may_start.set()
         await self.core.auto_unseal()
+        if initialize is not None:
+            self._background.start("initialize", initialize)
         self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._renewal.run, lambda: self.config.listeners))
         if self.is_locked and self.directory is not None:
             self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
         return share
+
+    async def _prepare_self_init(self) -> Loop | None:
+        """Return the task that initializes this node, if it needs one. Raises ConfigInvalid."""
+        evaluator, self._evaluator = self._evaluator, None  # it may hold passwords
+        if evaluator is None:
+            return None
+        from strongroom_node.server.self_init import initializer, requests, survey  # noqa: PLC0415 -- rarely needed
+
+        if self.options.dev:
+            evaluator.check_inputs(self.config.initialize)
+            await requests.run_requests(self.core, self.config.initialize, evaluator, self.core.config.dev_root_token)
+        if self.core.seal_manager.is_initialized:
+            return None
+        await survey.require_stanzas_or_cluster(self.config, evaluator)
+        return partial(initializer.SelfInitializer(self.core, self.config, evaluator).run, self._fail_self_init)
+
+    def _fail_self_init(self, reason: str) -> None:
+        self.self_init_failure = reason
+        _log.error("initialization failed; shutting down", reason=reason)
+        self.ended.set()
 
     def fail(self, error: BaseException) -> None:
         """Shut down after a fatal storage error, instead of serving data that can no longer change."""

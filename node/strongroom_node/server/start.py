@@ -6,7 +6,7 @@ import platform
 import signal
 import sys
 from dataclasses import replace
-from typing import Final, TextIO
+from typing import TYPE_CHECKING, Final, TextIO
 
 import structlog
 import uvloop
@@ -28,6 +28,9 @@ from strongroom_node.server.registrations import create_publishers, create_state
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage import process_memory
 from strongroom_storage.errors import StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.server.self_init.evaluation import ValueEvaluator
 
 UMASK: Final = 0o077
 """Files of the server are readable by its own user only."""
@@ -78,7 +81,7 @@ async def _serve_node(
     for notice in plan.loaded.notices:
         _log.warning(str(notice))
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
-    node = ServerNode(options, plan, log, root_token)
+    node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
     publishers = LoopSupervisor()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, node.ended.set)
@@ -101,7 +104,17 @@ async def _serve_node(
         await node.stop()
     if node.failure is not None:
         return _report_failure(f"storage failed: {node.failure}")
+    if node.self_init_failure is not None:
+        return _report_failure(f"error initializing the server: {node.self_init_failure}")
     return 0
+
+
+async def _check_initialize_stanzas(plan: ServerPlan) -> "ValueEvaluator | None":
+    if not plan.config.initialize:
+        return None
+    from strongroom_node.server.self_init.survey import check_before_opening  # noqa: PLC0415 -- rarely needed
+
+    return await check_before_opening(plan.config, os.environ)
 
 
 async def start_unless_stopped(node: ServerNode) -> str | None:

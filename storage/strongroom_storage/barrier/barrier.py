@@ -20,7 +20,14 @@ from strongroom_storage.entry import (
     INDEX,
     encode_plain_key,
 )
-from strongroom_storage.errors import BarrierSealed, FrameInvalid, KeyTermUnknown, LogBusy, NotActive
+from strongroom_storage.errors import (
+    BarrierInitialized,
+    BarrierSealed,
+    FrameInvalid,
+    KeyTermUnknown,
+    LogBusy,
+    NotActive,
+)
 from strongroom_storage.log import Operation, WriteLog
 from strongroom_storage.overlay import Overlay
 from strongroom_storage.record_cache import Decoded, RecordCache
@@ -133,6 +140,16 @@ class Barrier:
         self._log.admit()
         self.fence.check_keys(path.encode() for path in records)
         return await self._log.submit(build_plain_operations(records))
+
+    async def import_records(self, operations: Sequence[Operation]) -> None:
+        """Initialize this store in one commit with another barrier's records, including its keyring.
+
+        Raises BarrierInitialized if there is a keyring already.
+        """
+        if self.keyring.is_initialized:
+            raise BarrierInitialized("the barrier is initialized already")
+        self._log.admit()
+        await self._log.submit(operations)
 
     # Interface for views and transactions
 

@@ -27,7 +27,7 @@ def _run_diagnose(context: Context) -> int:
         raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", INTERNAL) from error
     skipped = context.flags.get_list("skip")
     for name in skipped:
-        if name not in diagnosis.CHECKS:
+        if name not in diagnosis.CHECKS and name != "initialize":
             context.streams.print_stderr(
                 f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
             )

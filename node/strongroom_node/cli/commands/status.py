@@ -34,6 +34,7 @@ SEAL_KEYS: Final = (
     "cluster_id",
     "removed_from_cluster",
     "on_hold",
+    "warnings",
     "recovery_seal",
     "storage_type",
 )
@@ -132,11 +133,13 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
 
 
 def _build_seal_condition_rows(status: Body) -> list[tuple[str, str]]:
-    """Return the rows that report a seal migration or an unavailable seal."""
+    """Return the rows that report a seal migration, an unavailable seal, or what the node is waiting for."""
     rows = [("Seal Migration in Progress", "true")] if status.get("migration") else []
     if isinstance(unavailable := status.get("seal_unavailable"), dict):
         rows.append(("Seal Unavailable", format_go_value(unavailable.get("reason", ""))))
         rows.append(("Seal Retry In", f"{format_go_value(unavailable.get('retry_seconds', ''))}s"))
+    if status.get("warnings"):
+        rows.append(("Warnings", format_go_value(status["warnings"])))
     return rows
 
 

@@ -95,6 +95,8 @@ class SealManager:
         self._share_unsealer = ShareUnsealer(self.key_store, self._migration)
         self.is_joining = False
         """Whether this node is trying to join a cluster."""
+        self.describe_self_init: Callable[[], dict[str, Any]] | None = None
+        """Returns more fields for the seal status. It is set while the node initializes from its configuration."""
         self._has_seal = asyncio.Event()
         """Set once the required shares are known, because this node was invited or initialized."""
         self._seal_tasks = LoopSupervisor()  # runs until the node stops or the seal changes
@@ -163,6 +165,11 @@ class SealManager:
 
     async def initialize(self, body: InitBody) -> dict[str, Any]:
         """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
+        if self.describe_self_init is not None and not self.is_initialized:
+            raise BadRequest(
+                "this node has an initialize stanza, and will initialize itself or join its cluster; its log and"
+                " sys/seal-status say what it is waiting for"
+            )
         return await self.key_store.run_exclusive(lambda: self._initialize_cluster(body))
 
     async def unseal(self, body: UnsealBody) -> dict[str, Any]:
@@ -235,6 +242,8 @@ class SealManager:
         }
         if self.is_sealed and self.auto_unsealer.failure is not None:
             status["seal_unavailable"] = self.auto_unsealer.failure.build_status_fields(self._clock())
+        if self.describe_self_init is not None and not self.is_initialized:
+            status |= self.describe_self_init()
         if not self.is_sealed:
             status |= {"cluster_name": node_info.cluster_name, "cluster_id": node_info.cluster_id}
         if node_info.is_removed:

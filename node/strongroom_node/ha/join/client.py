@@ -10,6 +10,7 @@ import os
 import ssl
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
@@ -108,32 +109,47 @@ class JoinClient:
 
     async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Send a POST request and return the response's `data`. Raises JoinUnavailable."""
-        await load("aiohttp")
-        import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
+        return _parse_response(*await _send_request(target, address, path, body))
 
-        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
-        url = f"{address.rstrip('/')}/v1/{path}"
-        tls: Any = target.create_tls_context() if address.startswith("https:") else False
-        try:
-            async with (
-                aiohttp.ClientSession(timeout=timeout) as session,
-                session.post(
-                    url,
-                    data=msgspec.json.encode(body),
-                    headers={"Content-Type": "application/json", "X-Vault-Request": "true"},
-                    ssl=tls,
-                    server_hostname=target.tls_server_name or None if tls else None,
-                    allow_redirects=True,
-                    max_redirects=2,
-                ) as reply,
-            ):
-                content = await _read_body(reply)
-                status = reply.status
-        except TimeoutError as error:
-            raise JoinUnavailable("no response in time") from error
-        except (aiohttp.ClientError, OSError) as error:
-            raise JoinUnavailable(_describe_connection_error(error)) from error
-        return _parse_response(status, content)
+
+async def request_seal_status(target: JoinTarget) -> dict[str, Any]:
+    """Return the body of a node's `sys/seal-status`. Raises JoinUnavailable."""
+    status, content = await _send_request(target, target.api_address, "sys/seal-status", None)
+    if status == 200:
+        with suppress(msgspec.DecodeError):
+            return msgspec.json.decode(content, type=dict[str, Any])
+    raise JoinUnavailable(f"status {status}, and no seal status")
+
+
+async def _send_request(target: JoinTarget, address: str, path: str, body: dict[str, Any] | None) -> tuple[int, bytes]:
+    """Send a POST request, or a GET without a body, and return the status and content. Raises JoinUnavailable."""
+    await load("aiohttp")
+    import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
+
+    timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
+    url = f"{address.rstrip('/')}/v1/{path}"
+    tls: Any = target.create_tls_context() if address.startswith("https:") else False
+    try:
+        async with (
+            aiohttp.ClientSession(timeout=timeout) as session,
+            session.request(
+                "GET" if body is None else "POST",
+                url,
+                data=None if body is None else msgspec.json.encode(body),
+                headers={"Content-Type": "application/json", "X-Vault-Request": "true"},
+                ssl=tls,
+                server_hostname=target.tls_server_name or None if tls else None,
+                allow_redirects=True,
+                max_redirects=2,
+            ) as reply,
+        ):
+            content = await _read_body(reply)
+            status = reply.status
+    except TimeoutError as error:
+        raise JoinUnavailable("no response in time") from error
+    except (aiohttp.ClientError, OSError) as error:
+        raise JoinUnavailable(_describe_connection_error(error)) from error
+    return status, content
 
 
 def _describe_connection_error(error: Exception) -> str:

@@ -81,8 +81,11 @@ class DatabaseBackend(ClusterComponents):
     async def bootstrap(self) -> None:
         """Acquire leadership so that keys can be written. Raises BadRequest if another node is initializing."""
         self._compete_for_leadership()
-        await self._wait_until(lambda: self.log.is_active)
-        if not self.log.is_active or self.store.barrier.keyring.is_initialized:
+        keyring = self.store.barrier.keyring
+        await self._wait_until(lambda: self.log.is_active or keyring.is_initialized)
+        if self._bootstrap_timer is not None:
+            self._bootstrap_timer.cancel()
+        if not self.log.is_active or keyring.is_initialized:
             await self._release_leadership()
             raise BadRequest("another node is being initialized or is already initialized; check its status")
         self._bootstrap_timer = asyncio.get_running_loop().call_later(

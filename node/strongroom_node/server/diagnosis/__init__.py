@@ -9,7 +9,7 @@ from typing import Final
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.diagnosis import external, key_exchange, machine, network
+from strongroom_node.server.diagnosis import external, key_exchange, machine, network, self_init
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import load_server_plan
 
@@ -37,6 +37,8 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], skipped: Collecti
         return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]
     findings = [warning("configuration", str(notice)) for notice in plan.loaded.notices]
     findings = findings or [Finding("configuration", FindingStatus.SUCCESS, "everything in it has a meaning")]
+    if plan.config.initialize and "initialize" not in skipped:
+        findings.append(self_init.check_initialize(plan.config, environ))
     for name, (check, success_message) in CHECKS.items():
         if name not in skipped:
             findings += list(check(plan.config)) or [Finding(name, FindingStatus.SUCCESS, success_message)]

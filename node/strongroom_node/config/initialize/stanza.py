@@ -1,0 +1,107 @@
+"""Decoding of `initialize` stanzas into the requests that configure a new cluster. No I/O."""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from strongroom_node.config.decode import iter_stanzas
+from strongroom_node.config.initialize.sources import (
+    ValueSource,
+    convert_value,
+    decode_value,
+    iter_sources,
+    require_known_keys,
+)
+from strongroom_node.config.report import NoticeCollector, SourceLocation
+from strongroom_node.hcl import Block, HCLError, ObjectValue
+
+OPERATIONS: Final = ("create", "update", "patch", "read", "list", "scan", "delete")
+
+FIELD_TYPES: Final = {
+    "when": "bool",
+    "operation": "string",
+    "path": "string",
+    "token": "string",
+    "data": "map",
+    "headers": "map",
+    "allow_failure": "bool",
+}
+"""The fields of a request, and the type that each is converted to."""
+
+_NAME: Final = r"[A-Za-z_][A-Za-z0-9_-]*"
+
+
+@dataclass(frozen=True, slots=True)
+class InitialRequest:
+    """One `request` block. `fields` and `condition`, which is its stanza's `when`, may contain `ValueSource`s."""
+
+    stanza: str
+    name: str
+    fields: Mapping[str, Any] = field(repr=False)
+    condition: Any = field(repr=False)
+    location: SourceLocation = field(compare=False)
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """Return the names by which later requests refer to this one."""
+        return self.stanza, self.name
+
+    def __str__(self) -> str:
+        """Return the location and names, for messages."""
+        return f'{self.location}: initialize "{self.stanza}", request "{self.name}"'
+
+
+def decode_initialize(block: Block, earlier: Sequence[InitialRequest], report: NoticeCollector) -> list[InitialRequest]:
+    """Return the requests of a stanza, which may refer to the `earlier` ones. Raises HCLError."""
+    stanza = _read_name(block, "initialize", {request.stanza for request in earlier})
+    require_known_keys(block.body, ("request", "when"))
+    keys = {request.key for request in earlier}
+    condition = _decode_field(block.body, "when", keys, report) if block.body.named("when") else True
+    requests: list[InitialRequest] = []
+    for request_block in iter_stanzas(block.body, "request"):
+        name = _read_name(request_block, "request", {request.name for request in requests})
+        fields = _decode_fields(request_block, keys, report)
+        requests.append(InitialRequest(stanza, name, fields, condition, report.locate(request_block.position)))
+        keys.add((stanza, name))
+    if not requests:
+        raise HCLError(block.position, f'initialize "{stanza}" has no request')
+    return requests
+
+
+def _read_name(block: Block, kind: str, used_names: Collection[str]) -> str:
+    if len(block.labels) != 1 or not re.fullmatch(_NAME, block.labels[0]):
+        raise HCLError(block.position, f"{kind} needs one name that matches {_NAME}")
+    if block.labels[0] in used_names:
+        raise HCLError(block.position, f'{kind} "{block.labels[0]}" is declared twice')
+    return block.labels[0]
+
+
+def _decode_fields(block: Block, keys: Collection[tuple[str, str]], report: NoticeCollector) -> dict[str, Any]:
+    require_known_keys(block.body, FIELD_TYPES)
+    fields = {item.name: _decode_field(block.body, item.name, keys, report) for item in block.body.items}
+    for name in ("operation", "path"):
+        if not fields.get(name):
+            raise HCLError(block.position, f"{name} is missing")
+    if isinstance(fields["operation"], str) and fields["operation"] not in OPERATIONS:
+        raise HCLError(block.body.named("operation")[0].position, f"operation must be one of {', '.join(OPERATIONS)}")
+    return fields
+
+
+def _decode_field(body: ObjectValue, name: str, keys: Collection[tuple[str, str]], report: NoticeCollector) -> Any:
+    """Decode a field, and check its type and that it refers only to the requests in `keys`."""
+    item, *repeated = body.named(name)
+    if repeated:
+        raise HCLError(repeated[0].position, f"{name} is set twice")
+    if len(item.keys) > 1:
+        raise HCLError(item.keys[1].position, f"{name} takes no name")
+    value = decode_value(item.value, report)
+    for source in iter_sources(value):
+        if source.kind in {"request", "response"} and source.request_key not in keys:
+            stanza, request = source.request_key
+            reason = f'there is no earlier request "{request}" in initialize "{stanza}"'
+            raise HCLError(source.location.position or item.position, reason)
+    try:
+        return value if isinstance(value, ValueSource) else convert_value(value, FIELD_TYPES[name])
+    except ValueError as error:
+        raise HCLError(item.position, f"{name}: {error}") from None

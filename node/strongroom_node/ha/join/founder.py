@@ -1,0 +1,121 @@
+"""Decide which Raft node, if any, initializes a new cluster from its configuration. No I/O.
+
+Each uninitialized node repeatedly surveys all nodes in `retry_join`. If all are empty, the one with the lowest ID
+publishes a claim and surveys again. It is the founder if the same processes are all still empty, and none has a claim.
+ADR 0064 explains why there is at most one founder, and none while a cluster exists.
+"""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import NamedTuple
+
+import msgspec
+
+
+class NodeState(StrEnum):
+    """How far a node is from belonging to a cluster."""
+
+    EMPTY = "empty"
+    CLAIMED = "claimed"
+    """The node may be initializing. Its storage is in this state if its log names no other member, and has no keys."""
+    MEMBER = "member"
+    """The node has a cluster's data, or is receiving it."""
+
+
+class NodeReport(msgspec.Struct, frozen=True):
+    """What a node publishes about itself while it has no keys."""
+
+    state: NodeState
+    node_id: str = ""
+    incarnation: str = ""
+    """A random ID of the process. During one process, storage that has data never becomes empty."""
+    api_address: str = ""
+    is_non_voter: bool = False
+    peers: tuple[str, ...] = ()
+    """The sorted IDs of all nodes in its last complete survey, including itself."""
+
+
+Survey = Mapping[str, NodeReport | str]
+"""For each `retry_join` address, the node's report or the reason why there is none."""
+
+
+class Decision(NamedTuple):
+    """The result of a survey. Without `is_founder` or a `reason` to wait, the next survey should follow at once."""
+
+    is_founder: bool = False
+    reason: str = ""
+
+
+class FounderElection:
+    """One process's part in the election. A survey must start after the previous one was passed to `decide`."""
+
+    def __init__(self, node_id: str, incarnation: str, api_address: str, *, is_non_voter: bool = False) -> None:
+        self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, api_address, is_non_voter)
+        self._peers: tuple[str, ...] = ()
+        self._claimed_among: frozenset[str] | None = None  # the incarnations in the survey that led to the claim
+
+    def build_report(self, storage: NodeState) -> NodeReport:
+        """Return this node's report, given the state of its storage."""
+        is_claimed = storage is NodeState.EMPTY and self._claimed_among is not None
+        return msgspec.structs.replace(
+            self._identity, state=NodeState.CLAIMED if is_claimed else storage, peers=self._peers
+        )
+
+    def decide(self, storage: NodeState, survey: Survey) -> Decision:
+        """Evaluate a survey, and publish or withdraw this node's claim. A founder keeps its claim until it exits."""
+        claimed_among, self._claimed_among = self._claimed_among, None
+        if storage is NodeState.MEMBER:
+            return Decision(reason="this node has started to join a cluster")
+        if reason := _find_missing_report(survey):
+            return Decision(reason=reason)
+        reports = {address: report for address, report in survey.items() if isinstance(report, NodeReport)}
+        others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
+        self._peers = tuple(sorted([self._identity.node_id, *(report.node_id for report in others)]))
+        if reason := self._find_ambiguity(reports) or self._find_rival(storage, others):
+            return Decision(reason=reason)
+        self._claimed_among = frozenset(report.incarnation for report in others)
+        return Decision(is_founder=claimed_among == self._claimed_among)
+
+    def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
+        """Return why these may not be all of the cluster's nodes, or ""."""
+        if len({report.incarnation for report in reports.values()}) < len(reports):
+            return "two retry_join addresses lead to the same node: list each node once, by its own address"
+        if len(set(self._peers)) < len(self._peers):
+            return "two nodes have the same node_id"
+        for address, report in reports.items():
+            if len(reports) == 1 and address.rstrip("/") != report.api_address.rstrip("/"):
+                return (
+                    f"the only retry_join address, {address}, is not the api_addr of the node that responded and may"
+                    " be a load balancer: list every node by its own address"
+                )
+            if report.incarnation != self._identity.incarnation and report.peers != self._peers:
+                return (
+                    f"{address} has reached the nodes [{', '.join(report.peers)}] and this node"
+                    f" [{', '.join(self._peers)}]: every node must list all others in retry_join, and reach them"
+                )
+        return ""
+
+    def _find_rival(self, storage: NodeState, others: list[NodeReport]) -> str:
+        """Return which other node goes first, or "". A node whose log has entries continues, whatever its ID."""
+        for report in others:
+            if report.state is not NodeState.EMPTY:
+                return f"node {report.node_id} is initializing the cluster"
+        first = min([self._identity, *others], key=lambda report: (report.is_non_voter, report.node_id))
+        if first is not self._identity and storage is NodeState.EMPTY:
+            return f"node {first.node_id} has the lowest ID, and will initialize the cluster"
+        return ""
+
+
+def find_member(survey: Survey) -> str | None:
+    """Return the address of a node that belongs to a cluster, or None."""
+    for address, report in survey.items():
+        if isinstance(report, NodeReport) and report.state is NodeState.MEMBER:
+            return address
+    return None
+
+
+def _find_missing_report(survey: Survey) -> str:
+    if (address := find_member(survey)) is not None:
+        return f"{address} belongs to a cluster, which this node will join when it has an unsealed, active node"
+    failures = [f"{address}: {report}" for address, report in survey.items() if isinstance(report, str)]
+    return f"a cluster may already exist on {'; '.join(failures)}" if failures else ""

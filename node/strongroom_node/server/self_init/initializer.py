@@ -1,0 +1,133 @@
+"""Initializes an empty node from its configuration, once it is certain that no cluster exists."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgspec
+import structlog
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.raft.store import RaftStore
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.ha.join.founder import FounderElection, NodeState
+from strongroom_node.ha.log_limiter import LogLimiter
+from strongroom_node.runtime.cluster.database import DatabaseBackend
+from strongroom_node.runtime.core import Core
+from strongroom_node.sdk.errors import RequestError, Unavailable
+from strongroom_node.server.self_init.evaluation import ValueEvaluator
+from strongroom_node.server.self_init.staging import remove_staging_directory, stage_records
+from strongroom_node.server.self_init.survey import REPORT_FIELD, check_stanzas, survey_nodes
+from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.errors import StorageError
+from strongroom_storage.log import Operation
+
+RETRY_INTERVAL_SECONDS: Final = 1.0
+"""The delay after a survey or an attempt that could not initialize."""
+
+_log = structlog.get_logger("server")
+
+
+class SelfInitializer:
+    """The initialization of one uninitialized node. From its creation on, the node rejects `sys/init`."""
+
+    def __init__(self, core: Core, config: ServerConfig, evaluator: ValueEvaluator) -> None:
+        self._core = core
+        self._config = config
+        self._evaluator = evaluator
+        self._key_store = core.seal_manager.key_store
+        self._election = FounderElection(
+            core.cluster.node_id, random_uuid(), core.config.api_addr, is_non_voter=core.config.joins_as_non_voter
+        )
+        self._records: list[Operation] | None = None
+        self._reason = ""
+        self._log_limiter = LogLimiter(time.monotonic)
+        core.seal_manager.describe_self_init = self._build_status_fields
+
+    async def run(self, on_failure: Callable[[str], None]) -> None:
+        """Wait until the node has keys, and create them if it is the founder. `on_failure` must stop the node."""
+        remove_staging_directory(self._core)
+        try:
+            if await self._wait_for_election():
+                await self._initialize_until_done()
+                await self._core.seal_manager.auto_unsealer.start()
+        except (ConfigInvalid, StorageError, OSError) as error:
+            on_failure(str(error))
+        except Exception as error:  # noqa: BLE001 -- a supervisor would repeat the requests every second
+            on_failure(f"unexpected {type(error).__name__}")
+        else:
+            self._core.seal_manager.describe_self_init = None  # releases the passwords and responses
+
+    def _build_status_fields(self) -> dict[str, Any]:
+        report = msgspec.to_builtins(self._election.build_report(self._read_storage_state()))
+        return {REPORT_FIELD: report, "warnings": [f"Waiting to initialize: {self._reason}"] if self._reason else []}
+
+    def _read_storage_state(self) -> NodeState:
+        store = self._core.store
+        members = set(store.log.members.addresses) if isinstance(store, RaftStore) else set()
+        if self._core.seal_manager.is_initialized or members - {self._core.cluster.node_id}:
+            return NodeState.MEMBER
+        return NodeState.CLAIMED if members else NodeState.EMPTY
+
+    async def _wait_for_election(self) -> bool:
+        """Return True once this node is the founder, or False once it has joined. A database has its own election."""
+        if not isinstance(self._core.store, RaftStore):
+            return True
+        while not self._key_store.is_initialized:
+            survey = await survey_nodes(self._core.config.retry_join)
+            decision = self._election.decide(self._read_storage_state(), survey)
+            if decision.is_founder:
+                return True
+            if decision.reason and not self._key_store.is_initialized:
+                await self._wait_to_retry(decision.reason)
+        return False
+
+    async def _wait_to_retry(self, reason: str) -> None:
+        self._reason = reason
+        self._log_limiter.log(_log.warning, "waiting to initialize", reason=reason)
+        await asyncio.sleep(RETRY_INTERVAL_SECONDS)
+
+    async def _initialize_until_done(self) -> None:
+        while not self._key_store.is_initialized:
+            try:
+                await self._initialize()
+            except (RequestError, StorageError, ClusterError) as error:
+                if not self._key_store.is_initialized:
+                    await self._wait_to_retry(str(error) or type(error).__name__)
+
+    async def _initialize(self) -> None:
+        """Run the requests and commit their records.
+
+        A retry commits the same records, so an earlier write with an unknown outcome cannot leave two sets of keys.
+        """
+        core = self._core
+        if self._records is None:
+            # A database first elects its leader. A Raft log that has entries may hold an unapplied commit.
+            if not isinstance(core.store, RaftStore) or self._read_storage_state() is NodeState.CLAIMED:
+                await self._key_store.run_exclusive(self._acquire_log)
+            if self._key_store.is_initialized:
+                return
+            check_stanzas(self._config, self._evaluator)
+            self._reason = "this node is running the initialize requests"
+            _log.info("running the initialize requests", requests=len(self._config.initialize))
+            self._records = await stage_records(core, self._config.initialize, self._evaluator)
+        await self._key_store.run_exclusive(self._commit_records)
+
+    async def _acquire_log(self) -> None:
+        """Make the log accept writes in the latest format, which the staged records have."""
+        cluster = self._core.cluster
+        if self._core.seal_manager.is_initialized:
+            raise Unavailable("this node has started to join a cluster")
+        await cluster.bootstrap()
+        if isinstance(cluster, DatabaseBackend):
+            await cluster.log.upgrade_format([cluster.node_id])
+        if not self._core.store.barrier.is_format_readable(LATEST_FORMAT):
+            raise Unavailable("a node of an older version uses this storage: stop it or upgrade it")
+
+    async def _commit_records(self) -> None:
+        await self._acquire_log()
+        await self._core.store.barrier.import_records(self._records or ())
+        _log.info("initialized from the configuration; create recovery keys with sys/rotate/recovery/init")

@@ -1,0 +1,108 @@
+"""Sends the `initialize` requests through a core's pipeline, so that they are authorized and audited like any other."""
+
+import asyncio
+import copy
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+import structlog
+from multidict import CIMultiDict, CIMultiDictProxy
+
+from strongroom_node.config.initialize.sources import convert_value
+from strongroom_node.config.initialize.stanza import InitialRequest
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.http.decode import parse_request_options
+from strongroom_node.http.errors import map_error_to_status
+from strongroom_node.http.response import encode_response
+from strongroom_node.runtime.core import Core
+from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.request import LISTS, WRITES, Operation, Request
+from strongroom_node.server.self_init.evaluation import ValueEvaluator
+from strongroom_storage.crypto.entropy import random_uuid
+
+REQUEST_TIMEOUT_SECONDS: Final = 90.0
+"""The default `max_request_duration` of a listener."""
+
+_log = structlog.get_logger("server")
+
+
+class RequestFailed(Exception):
+    """A request was rejected or timed out. The message is what a client would have received."""
+
+
+async def run_requests(
+    core: Core, requests: Sequence[InitialRequest], evaluator: ValueEvaluator, root_token: str
+) -> list[str]:
+    """Run the requests in order, and return the tokens that they created. Raises ConfigInvalid at the first failure."""
+    tokens = []
+    for request in requests:
+        if not evaluator.is_enabled(request):
+            continue
+        fields = evaluator.evaluate_fields(request)
+        try:
+            response = await send_request(core, {"token": root_token, **fields})
+        except RequestFailed as error:
+            if not fields.get("allow_failure"):
+                raise ConfigInvalid(f"{request} failed: {error}") from None
+            _log.warning("optional initialize request failed", request=str(request), reason=str(error))
+            continue
+        for warning in response.get("warnings") or ():
+            _log.warning("initialize request returned a warning", request=str(request), warning=warning)
+        if token := (response.get("auth") or {}).get("client_token"):
+            tokens.append(token)
+        evaluator.record_response(request, response)
+    return tokens
+
+
+async def send_request(core: Core, fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Send the request that a block's fields describe, and return the JSON response. Raises RequestFailed."""
+    try:
+        request = _build_request(fields)
+        async with asyncio.timeout(REQUEST_TIMEOUT_SECONDS):
+            response = await core.dispatcher.handle(request)
+        encoded = encode_response(request.id, response)
+    except TimeoutError:
+        raise RequestFailed(f"no response within {REQUEST_TIMEOUT_SECONDS:.0f} s") from None
+    except RequestFailed:
+        raise
+    except Exception as error:  # as at the HTTP edge, an engine's unexpected error becomes a 500
+        if type(error) is NotFound and not error.messages and fields["operation"] in {"read", "list", "scan"}:
+            return {}  # as in OpenBao, reading what does not exist is no failure
+        status, messages = map_error_to_status(error) or (500, (type(error).__name__,))
+        raise RequestFailed(" ".join(f"status {status}: {'; '.join(messages)}".split())) from error
+    if encoded.status >= 400 and not (response is not None and response.missing):
+        raise RequestFailed(f"status {encoded.status}")
+    try:
+        return msgspec.json.decode(encoded.body, type=dict[str, Any])
+    except msgspec.DecodeError:
+        return {}  # no body, or one such as a PEM file
+
+
+def _build_request(fields: Mapping[str, Any]) -> Request:
+    operation = Operation(fields["operation"])
+    path = fields["path"]
+    data = copy.deepcopy(fields.get("data", {}))  # later requests may refer to the original
+    try:
+        pairs = [
+            (name, value)
+            for name, values in fields.get("headers", {}).items()
+            for value in convert_value(values, "[]string")
+        ]
+    except ValueError as error:
+        raise RequestFailed(f"headers: {error}") from None
+    headers = CIMultiDictProxy(CIMultiDict(pairs))
+    options = parse_request_options(headers)
+    return Request(
+        Operation.UPDATE if operation is Operation.CREATE else operation,  # the existence check decides
+        f"{path.removesuffix('/')}/" if operation in LISTS else path,
+        data,
+        id=random_uuid(),
+        token=fields["token"],
+        remote_address="127.0.0.1",
+        headers=headers,
+        query={} if operation in WRITES else data,
+        namespace=options.namespace,
+        wrap_ttl=options.wrap_ttl,
+        wrap_format=options.wrap_format,
+    )

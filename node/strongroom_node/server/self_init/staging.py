@@ -1,0 +1,159 @@
+"""Builds the first state of a cluster on a temporary core that no client or peer can reach.
+
+The result is a list of encrypted records, which the node commits in one write. A cluster is therefore either empty or
+completely configured, and its storage never holds the root token.
+"""
+
+import asyncio
+import shutil
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from strongroom_cluster.raft.store import RaftStore, open_raft_store
+from strongroom_cluster.store import open_store
+from strongroom_cluster.traces import REQUEST_TAG_PREFIX
+from strongroom_node.assembly import create_core
+from strongroom_node.audit.manager import AuditManager
+from strongroom_node.config.initialize.stanza import InitialRequest
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.core.ceremonies.bodies import InitBody
+from strongroom_node.runtime.cluster.raft import RaftBackend
+from strongroom_node.runtime.cluster_backend import Loop
+from strongroom_node.runtime.core import Core
+from strongroom_node.runtime.host import HostServices
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.server.self_init.evaluation import ValueEvaluator
+from strongroom_node.server.self_init.requests import RequestFailed, run_requests, send_request
+from strongroom_storage.entry import FLAGS_OFFSET, RESERVED, TRANSACTION_BYTES_MAX
+from strongroom_storage.log import Operation
+
+STAGING_DIRECTORY: Final = "initialize"
+"""Below the storage directory: the temporary core's audit spool and, with Raft, its encrypted store."""
+
+AUDIT_TIMEOUT_SECONDS: Final = 10.0
+"""How long the audit devices may take to receive the records: enough for a few attempts to connect."""
+
+_POLL_INTERVAL_SECONDS: Final = 0.02
+_SCAN_BATCH_RECORDS: Final = 1024
+
+
+class _IsolatedRaftBackend(RaftBackend):
+    """A Raft cluster that accepts settings below `sys/storage/raft`, but opens no port and takes no snapshot."""
+
+    async def on_unsealed(self) -> None:
+        """Do nothing: `bootstrap` has started the log."""
+
+    async def on_became_active(self) -> None:
+        """Do nothing: the real node creates the CA and its own record."""
+
+    def get_unsealed_loops(self) -> Mapping[str, Loop]:
+        """Return no loops."""
+        return {}
+
+    get_active_loops = get_unsealed_loops
+
+
+async def stage_records(node: Core, requests: Sequence[InitialRequest], evaluator: ValueEvaluator) -> list[Operation]:
+    """Run the requests on a temporary core with the seal and settings of `node`, and return its records.
+
+    Raises ConfigInvalid, or a RequestError if the seal fails before the first request.
+    """
+    remove_staging_directory(node)
+    core = _create_temporary_core(node)
+    try:
+        await core.start()
+        await _configure_core(core, requests, evaluator)
+        await core.seal_manager.seal()  # stops all writers
+        records = _read_records(core)
+    finally:
+        await core.stop()
+        remove_staging_directory(node)
+    size = sum(len(key) + len(payload or b"") for key, payload in records)
+    if size > TRANSACTION_BYTES_MAX:
+        raise ConfigInvalid(
+            f"{requests[0].location}: the initialize requests store {size} bytes, and the limit is"
+            f" {TRANSACTION_BYTES_MAX}; write large data after the start"
+        )
+    return records
+
+
+def remove_staging_directory(node: Core) -> None:
+    """Delete the files of a temporary core, which a killed process leaves behind."""
+    if (directory := _get_staging_directory(node)) is not None:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def _get_staging_directory(node: Core) -> Path | None:
+    directory = node.config.data_directory
+    return None if directory is None else directory / STAGING_DIRECTORY
+
+
+def _create_temporary_core(node: Core) -> Core:
+    directory = _get_staging_directory(node)
+    create = partial(
+        create_core,
+        seal=node.seal_manager.key_store.seal,
+        config=replace(node.config, data_directory=directory),
+        host=HostServices(audit_rules=node.audit_manager.rules),
+    )
+    if isinstance(node.store, RaftStore) and directory is not None:
+        store = open_raft_store(directory, node.store.settings)
+        return create(store, create_backend=partial(_IsolatedRaftBackend, store))
+    return create(open_store(None))
+
+
+async def _configure_core(core: Core, requests: Sequence[InitialRequest], evaluator: ValueEvaluator) -> None:
+    """Initialize a core without recovery keys, run the requests, and revoke the root token."""
+    init_response = await core.seal_manager.initialize(InitBody())
+    root_token = init_response["root_token"]
+    if not root_token:
+        raise Unavailable("no root token could be created")
+    location = requests[0].location
+    try:
+        await core.audit_manager.declared.apply()
+    except BadRequest as error:
+        raise ConfigInvalid(str(error)) from error
+    tokens = await run_requests(core, requests, evaluator, root_token)
+    with suppress(RequestFailed):  # a request may have revoked it already
+        await send_request(core, {"operation": "update", "path": "auth/token/revoke-self", "token": root_token})
+    components = core.components
+    if core.seal_manager.is_sealed or components.tokens.lookup(root_token) is not None:
+        raise ConfigInvalid(f"{location}: the root token could not be revoked after the initialize requests")
+    has_auth_method = any(path.startswith("auth/") and path != "auth/token/" for path in components.mounts.all())
+    if not has_auth_method and not any(components.tokens.lookup(token) for token in tokens):
+        raise ConfigInvalid(
+            f"{location}: no client could log in after the initialize requests, because the root token is revoked"
+            " with its children: enable an auth method in the root namespace, or create an orphan token"
+        )
+    if undelivered := await _wait_for_audit_devices(core.audit_manager):
+        raise ConfigInvalid(f"{location}: the initialize requests could not be audited: {undelivered}")
+
+
+async def _wait_for_audit_devices(manager: AuditManager) -> str:
+    """Wait until every device has all records, because the spool is deleted. Return which have not, or ""."""
+    deadline = asyncio.get_running_loop().time() + AUDIT_TIMEOUT_SECONDS
+    end = manager.spool.end
+    while True:
+        pending = dict.fromkeys(manager.table.all(), "")
+        for delivery in manager.deliveries:
+            pending[delivery.path] = delivery.last_error
+            if delivery.position >= end:
+                del pending[delivery.path]
+        if not pending or asyncio.get_running_loop().time() >= deadline:
+            return "; ".join(f"device {path}: {reason or 'no response'}" for path, reason in pending.items())
+        await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+
+
+def _read_records(core: Core) -> list[Operation]:
+    """Return the operations that write a core's records. Reserved keys describe the temporary log, and are omitted."""
+    read_batch = core.store.barrier.backend.scan_records(RESERVED)
+    records: list[Operation] = []
+    while batch := read_batch(_SCAN_BATCH_RECORDS):
+        records += [
+            (key, record[FLAGS_OFFSET:]) for key, record in batch if not key.startswith((RESERVED, REQUEST_TAG_PREFIX))
+        ]
+    return records

@@ -1,0 +1,74 @@
+"""Queries the nodes in `retry_join` for their state, and checks that this node could initialize if they are empty."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
+from strongroom_node.ha.join.founder import NodeReport, NodeState, Survey, find_member
+from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.server.plan import get_storage_directory
+from strongroom_node.server.self_init.evaluation import ValueEvaluator
+from strongroom_node.storages.membership import build_join_targets
+
+REPORT_FIELD: Final = "self_init"
+"""The field of `sys/seal-status` that holds a `NodeReport`."""
+
+DISCOVERY_REASON: Final = (
+    "discovery cannot prove that it has found every node; to initialize, list each one with leader_api_addr"
+)
+
+
+async def survey_nodes(targets: Sequence[JoinTarget]) -> Survey:
+    """Return the report of each target, or the reason why there is none."""
+    reports = await asyncio.gather(*(_request_report(target) for target in targets))
+    return {target.api_address or "auto_join": report for target, report in zip(targets, reports, strict=True)}
+
+
+async def _request_report(target: JoinTarget) -> NodeReport | str:
+    if target.discovery:
+        return DISCOVERY_REASON
+    try:
+        status = await request_seal_status(target)
+        if status.get("initialized") is not False:
+            return NodeReport(NodeState.MEMBER)
+        if REPORT_FIELD not in status:
+            return "it has no initialize stanza or an older version, so an operator could initialize it at any time"
+        return msgspec.convert(status[REPORT_FIELD], NodeReport)
+    except (JoinUnavailable, msgspec.ValidationError) as error:
+        return str(error)
+
+
+def check_stanzas(config: ServerConfig, evaluator: ValueEvaluator) -> None:
+    """Raise ConfigInvalid if the stanzas cannot run: without auto-unseal, a variable or a file."""
+    if not any(seal.type != "shamir" and not seal.disabled for seal in config.seals):
+        raise ConfigInvalid(
+            f"{config.initialize[0].location}: initialize needs an auto-unseal seal, because no operator would"
+            " receive the unseal keys"
+        )
+    evaluator.check_inputs(config.initialize)
+
+
+async def require_stanzas_or_cluster(config: ServerConfig, evaluator: ValueEvaluator) -> None:
+    """Raise as `check_stanzas` does, unless there is a cluster to join. Its first password may be long gone."""
+    try:
+        check_stanzas(config, evaluator)
+    except ConfigInvalid:
+        targets = build_join_targets(config.storage.raft if config.storage is not None else None)
+        can_only_join = any(target.discovery for target in targets)
+        if not can_only_join and find_member(await survey_nodes(targets)) is None:
+            raise
+
+
+async def check_before_opening(config: ServerConfig, environ: Mapping[str, str]) -> ValueEvaluator:
+    """Check the stanzas of a node whose storage directory is still empty, so that an error leaves it empty."""
+    evaluator = ValueEvaluator(environ)
+    directory = get_storage_directory(config)
+    is_local = config.storage is not None and config.storage.type in {"file", "raft"}
+    if is_local and directory is not None and not (directory.exists() and any(directory.iterdir())):
+        await require_stanzas_or_cluster(config, evaluator)
+    return evaluator

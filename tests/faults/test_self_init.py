@@ -1,0 +1,193 @@
+"""Three processes with one configuration become one cluster, despite kills, pauses and lost disks."""
+
+import json
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+import pytest
+from support.harness.clusters.cluster import PATIENT, Cluster
+from support.harness.clusters.database_cluster import DatabaseCluster, running_database
+from support.samples.self_init import ADMINISTRATOR, AUDIT, ENVIRONMENT, PASSWORD
+from support.servers.server import BINARY, ServerDidNotStart
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+
+STANZAS = AUDIT.replace("FILE", "DIRECTORY/audit.log") + ADMINISTRATOR + "workers = 0\n"
+FAST_PROMOTION = """
+initialize "raft" {
+  request "autopilot" {
+    operation = "update"
+    path      = "sys/storage/raft/autopilot/configuration"
+    data      = { server_stabilization_time = "0s" }
+  }
+}
+"""
+STEPS = ["elected", "first request done", "requests done", "log acquired", "committed"]
+
+
+@pytest.fixture
+def storage():
+    return "raft"
+
+
+@pytest.fixture
+def cluster(tmp_path, storage):
+    options = {"environment": ENVIRONMENT | PATIENT}
+    with ExitStack() as stack:
+        if storage == "raft":
+            nodes = Cluster(tmp_path, extra=FAST_PROMOTION, **options)
+        else:
+            nodes = DatabaseCluster(tmp_path, stack.enter_context(running_database(storage)).url, **options)
+        for node in nodes:
+            node.extra = STANZAS.replace("DIRECTORY", str(node.folder))
+        yield stack.enter_context(closing(nodes))
+
+
+def start_together(cluster, nodes):
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(cluster.start, nodes))
+
+
+def start_interrupted(cluster, node, step, signal_name):
+    node.prefix = (sys.executable, str(Path(__file__).with_name("interrupted_init.py")), step, signal_name)
+    with suppress(ServerDidNotStart):
+        cluster.start(node)
+    node.prefix = ()
+
+
+def wait_for_reason(cluster, node, reason):
+    cluster.wait(lambda: reason in str(node.request("GET", "sys/seal-status").body.get("warnings")), reason)
+    assert cluster.health(node) == 501
+
+
+def require_one_cluster(cluster):
+    """Wait until all nodes serve, check that they are one configured cluster, and return its ID."""
+    cluster.wait(lambda: all(cluster.health(node) in {200, 429} for node in cluster), "all nodes serve")
+    (cluster_id,) = {node.request("GET", "sys/seal-status").body["cluster_id"] for node in cluster}
+    login = cluster.leader().request("POST", "auth/userpass/login/admin", {"password": PASSWORD})
+    cluster.token = login.body["auth"]["client_token"]
+    for node in cluster:
+        assert "main/" in cluster.root(node, "GET", "sys/audit").data
+        assert not re.search(rf"{PASSWORD}|\b(hv)?s\.\w{{20}}", node.log)
+    for accessor in cluster.root(cluster.leader(), "LIST", "auth/token/accessors").data["keys"]:
+        entry = cluster.root(cluster.leader(), "POST", "auth/token/lookup-accessor", {"accessor": accessor})
+        assert "root" not in entry.data["policies"]
+    return cluster_id
+
+
+@pytest.mark.parametrize(
+    "storage", ["raft", *(pytest.param(name, marks=pytest.mark.slow) for name in ("postgresql", "mysql"))]
+)
+def test_nodes_that_start_together_form_one_audited_cluster(cluster):
+    start_together(cluster, cluster)
+    require_one_cluster(cluster)
+    (founder,) = [node for node in cluster if "running the initialize requests" in node.log]
+    entries = map(json.loads, (founder.folder / "audit.log").read_text().splitlines())
+    assert "auth/userpass/users/admin" in [entry["request"]["path"] for entry in entries]
+
+
+@pytest.mark.slow
+def test_audit_log_of_the_founder_verifies(cluster):
+    start_together(cluster, cluster)
+    require_one_cluster(cluster)
+    environment = {"VAULT_ADDR": cluster["n0"].address, "VAULT_TOKEN": cluster.token, "HOME": str(cluster.folder)}
+    command = [BINARY, "audit", "verify", cluster["n0"].folder / "audit.log"]
+    result = subprocess.run(command, env=environment, check=False, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.mark.slow
+def test_raft_nodes_wait_until_they_reach_all_others(cluster):
+    first, second, third = cluster
+    cluster.start(third)
+    cluster.pause(third)
+    start_together(cluster, [first, second])
+    wait_for_reason(cluster, first, f"a cluster may already exist on {third.address}: no response in time")
+    cluster.resume(third)
+    require_one_cluster(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
+@pytest.mark.parametrize("step", STEPS)
+def test_founder_that_is_killed_leaves_one_cluster(cluster, storage, step):
+    founder, *others = cluster
+    if storage == "raft":
+        start_together(cluster, others)
+    start_interrupted(cluster, founder, step, "SIGKILL")
+    cluster.wait(lambda: not founder.is_running, "the founder is killed")
+    assert founder.process.returncode == -9
+    start_together(cluster, [node for node in cluster if not node.is_running])
+    require_one_cluster(cluster)
+    assert not (founder.data / "initialize").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["postgresql", "mysql"])
+@pytest.mark.parametrize("step", ["requests done", "log acquired"])
+def test_founder_that_is_cut_off_from_the_database_does_not_overwrite_its_successor(cluster, step):
+    founder, *others = cluster
+    with ThreadPoolExecutor() as threads:
+        starting = threads.submit(start_interrupted, cluster, founder, step, "SIGSTOP")
+        cluster.wait(lambda: "running the initialize requests" in founder.log, "the founder leads")
+        start_together(cluster, others)
+        cluster.wait(lambda: 200 in map(cluster.health, others), "another node has initialized")
+        cluster_id = (
+            others[0].request("GET", "sys/seal-status").body.get("cluster_id")
+            or others[1].request("GET", "sys/seal-status").body["cluster_id"]
+        )
+        cluster.resume(founder)
+        starting.result()
+    assert require_one_cluster(cluster) == cluster_id
+
+
+@pytest.mark.slow
+def test_founder_that_lost_its_disk_waits_for_its_cluster_and_rejoins(cluster):
+    founder, *others = cluster
+    start_together(cluster, cluster)
+    cluster_id = require_one_cluster(cluster)
+    cluster.wait(lambda: len(cluster.voters()) == 3, "all nodes vote")
+    for node in cluster:
+        cluster.kill(node)
+    cluster.wipe(founder)
+    cluster.start(founder)
+    wait_for_reason(cluster, founder, "a cluster may already exist")
+    cluster.start(others[0])
+    wait_for_reason(cluster, founder, f"{others[0].address} belongs to a cluster")
+    cluster.start(others[1])
+    assert require_one_cluster(cluster) == cluster_id
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["raft", "postgresql"])
+def test_emptied_node_rejoins_without_the_first_password(cluster, storage):
+    start_together(cluster, cluster)
+    cluster_id = require_one_cluster(cluster)
+    cluster.wait(lambda: storage != "raft" or len(cluster.voters()) == 3, "all nodes vote")
+    node = cluster["n0"]
+    cluster.stop(node)
+    cluster.wipe(node)
+    del node.environment["FIRST_PASSWORD"]
+    cluster.start(node)
+    assert require_one_cluster(cluster) == cluster_id
+
+
+@pytest.mark.slow
+def test_failed_request_stops_the_founder_and_a_corrected_stanza_succeeds(cluster):
+    founder, *others = cluster
+    start_together(cluster, others)
+    stanzas = founder.extra
+    founder.extra = stanzas.replace('type = "userpass"', 'type = "odd"')
+    with suppress(ServerDidNotStart):
+        cluster.start(founder)
+    assert founder.process.wait(60) == 1
+    assert re.search(
+        r'error initializing the server: \S+server.hcl:\d+:3: initialize "people", request "method"', founder.log
+    )
+    founder.extra = stanzas
+    cluster.start(founder)
+    require_one_cluster(cluster)

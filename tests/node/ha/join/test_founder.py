@@ -1,0 +1,85 @@
+import pytest
+
+from strongroom_node.ha.join.founder import Decision, FounderElection, NodeReport, NodeState
+
+EMPTY, CLAIMED, MEMBER = NodeState.EMPTY, NodeState.CLAIMED, NodeState.MEMBER
+
+
+def build_report(name, **changes):
+    fields = {"state": EMPTY, "node_id": name, "incarnation": f"{name}1", "api_address": f"http://{name}"}
+    return NodeReport(**fields | {"peers": ("a", "b", "c")} | changes)
+
+
+def build_survey(**reports):
+    return {
+        f"http://{name}": report for name, report in ({name: build_report(name) for name in "abc"} | reports).items()
+    }
+
+
+def create_election(name="a", **options):
+    return FounderElection(name, f"{name}1", f"http://{name}", **options)
+
+
+def decide_twice(election, survey, storage=EMPTY):
+    election.decide(storage, survey)
+    return election.decide(storage, survey)
+
+
+def test_lowest_id_claims_after_one_survey_and_is_founder_after_the_second():
+    election = create_election()
+    assert election.decide(EMPTY, build_survey()) == Decision()
+    assert election.build_report(EMPTY) == build_report("a", state=CLAIMED)
+    assert election.decide(EMPTY, build_survey(a=election.build_report(EMPTY))).is_founder
+    assert election.build_report(EMPTY).state is CLAIMED
+
+
+def test_node_without_retry_join_is_founder():
+    assert decide_twice(create_election(), {}).is_founder
+
+
+@pytest.mark.parametrize(
+    ("report", "reason"),
+    [
+        ("Connection refused", "a cluster may already exist on http://c: Connection refused"),
+        (NodeReport(MEMBER), "http://c belongs to a cluster"),
+        (build_report("c", state=CLAIMED), "node c is initializing"),
+        (build_report("c", peers=("c",)), "every node must list all others"),
+        (build_report("c", node_id="b"), "the same node_id"),
+        (build_report("b"), "lead to the same node"),
+    ],
+)
+def test_claim_is_withdrawn_unless_every_node_is_known_to_be_empty(report, reason):
+    election = create_election()
+    election.decide(EMPTY, build_survey())
+    decision = election.decide(EMPTY, build_survey(c=report))
+    assert not decision.is_founder
+    assert reason in decision.reason
+    assert election.build_report(EMPTY).state is EMPTY
+
+
+def test_restart_of_a_node_between_the_surveys_needs_another_survey():
+    election = create_election()
+    election.decide(EMPTY, build_survey())
+    restarted = build_survey(c=build_report("c", incarnation="c2"))
+    assert election.decide(EMPTY, restarted) == Decision()
+    assert election.decide(EMPTY, restarted).is_founder
+
+
+def test_node_that_has_started_to_join_is_never_founder():
+    assert "started to join" in decide_twice(create_election(), build_survey(), MEMBER).reason
+
+
+def test_higher_id_waits_unless_its_own_log_has_entries():
+    assert "node a has the lowest ID" in decide_twice(create_election("b"), build_survey()).reason
+    assert decide_twice(create_election("b"), build_survey(), CLAIMED).is_founder
+
+
+def test_non_voter_is_not_founder():
+    assert "node b has the lowest ID" in decide_twice(create_election(is_non_voter=True), build_survey()).reason
+    assert decide_twice(create_election("b"), build_survey(a=build_report("a", is_non_voter=True))).is_founder
+
+
+def test_single_address_counts_only_if_it_is_the_address_of_the_node_that_responds():
+    own_report = build_report("a", peers=("a",))
+    assert "may be a load balancer" in decide_twice(create_election(), {"http://vault": own_report}).reason
+    assert decide_twice(create_election(), {"http://a/": own_report}).is_founder

@@ -1,0 +1,243 @@
+"""Initialization from the configuration, on one node in this process. `tests/faults` has the clusters."""
+
+import asyncio
+import io
+import json
+from contextlib import asynccontextmanager
+
+import pytest
+from support.samples.self_init import ADMINISTRATOR, AUDIT, COMPUTED_VALUES, ENVIRONMENT, EXPECTED_VALUES, PASSWORD
+from support.servers.server import free_port
+
+from strongroom_node.config.options import ServerOptions
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.core.ceremonies.bodies import InitBody
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.server.diagnosis import CHECKS, diagnose
+from strongroom_node.server.node import ServerNode
+from strongroom_node.server.plan import build_log_settings, load_server_plan
+from strongroom_node.server.self_init import initializer, staging
+from strongroom_node.server.self_init.requests import RequestFailed, send_request
+from strongroom_node.server.self_init.survey import check_before_opening
+from strongroom_node.telemetry.log import ServerLog
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import BarrierInitialized, CommitUnknown
+
+SEAL = f'seal "static" {{\n  current_key_id = "k"\n  current_key = "{"ab" * 32}"\n}}\n'
+
+
+def format_request(path, operation="update", **data):
+    fields = ", ".join(f"{name} = {json.dumps(value)}" for name, value in data.items())
+    name = path.replace("/", "-")
+    return f'initialize "{name}" {{\n request "r" {{\n operation = "{operation}"\n path = "{path}"\n data = {{ {fields} }}\n }}\n}}\n'
+
+
+SOCKET_AUDIT = 'audit "socket" "main" {\n options { address = "127.0.0.1:PORT", skip_test = "true" }\n}\n'
+
+# A login that needs no password hash, which would take most of a test's time.
+TOKEN = format_request("auth/token/create-orphan", id="admin", policies=["root"])
+
+
+def write_config(directory, stanzas, storage="file", seal=SEAL, storage_settings=""):
+    path = directory / "server.hcl"
+    path.write_text(
+        f'{stanzas}\n{seal}storage "{storage}" {{\n path = "{directory}/data"\n{storage_settings}\n}}\n'
+        f'listener "tcp" {{\n address = "127.0.0.1:{free_port()}"\n cluster_address = "127.0.0.1:{free_port()}"\n'
+        " tls_disable = true\n}\ndisable_mlock = true\nworkers = 0\n"
+    )
+    return str(path)
+
+
+@asynccontextmanager
+async def running_node(path, environ=ENVIRONMENT, *, waits=True, **flags):
+    """Start a node, and wait until it is unsealed or has failed."""
+    options = ServerOptions(config_paths=(path,), **flags)
+    plan = load_server_plan(options, environ)
+    evaluator = await check_before_opening(plan.config, environ)
+    stream = io.StringIO()
+    log = ServerLog(build_log_settings(plan.config), stream)
+    node = ServerNode(options, plan, log, options.dev_root_token_id, evaluator)
+    log.install()
+    try:
+        await node.start()
+        if waits:
+            await wait_until(lambda: node.core.activity.is_on_duty or node.ended.is_set())
+        yield node
+    finally:
+        await node.stop()
+        log.uninstall()
+        log.close()
+    assert PASSWORD not in stream.getvalue()
+    assert "hvs." not in stream.getvalue()
+
+
+async def wait_until(condition):
+    async with asyncio.timeout(60):
+        while not condition():
+            await asyncio.sleep(0.005)
+
+
+async def call(node, operation, path, token="admin", **data):
+    return await send_request(node.core, {"operation": operation, "path": path, "token": token, "data": data})
+
+
+@pytest.mark.integration
+async def test_node_becomes_configured_and_audited_without_a_root_token(tmp_path):
+    (tmp_path / "number").write_text("42")
+    stanzas = AUDIT.replace("FILE", f"{tmp_path}/audit.log") + ADMINISTRATOR
+    stanzas += COMPUTED_VALUES.replace("NUMBER_FILE", f"{tmp_path}/number")
+    async with running_node(write_config(tmp_path, stanzas)) as node:
+        assert node.self_init_failure is None
+        login = await call(node, "update", "auth/userpass/login/admin", "", password=PASSWORD)
+        token = login["auth"]["client_token"]
+        assert (await call(node, "read", "kv/values", token))["data"] == EXPECTED_VALUES
+        assert "theirs/" in (await call(node, "read", "team/sys/mounts", token))["data"]
+        for accessor in (await call(node, "list", "auth/token/accessors", token))["data"]["keys"]:
+            entry = await call(node, "update", "auth/token/lookup-accessor", token, accessor=accessor)
+            assert "root" not in entry["data"]["policies"]
+    audit_log = (tmp_path / "audit.log").read_text()
+    paths = [
+        entry["request"]["path"] for entry in map(json.loads, audit_log.splitlines()) if entry["type"] == "request"
+    ]
+    assert paths[:3] == ["sys/policies/acl/admin", "sys/auth/userpass", "auth/userpass/users/admin"]
+    assert paths.index("auth/token/revoke-self") < paths.index("auth/token/accessors/")
+    assert PASSWORD not in audit_log
+    assert not (tmp_path / "data" / staging.STAGING_DIRECTORY).exists()
+
+
+@pytest.mark.integration
+async def test_raft_settings_can_be_initialized(tmp_path):
+    stanzas = TOKEN + format_request("sys/storage/raft/autopilot/configuration", server_stabilization_time="7s")
+    async with running_node(write_config(tmp_path, stanzas, "raft")) as node:
+        settings = await call(node, "read", "sys/storage/raft/autopilot/configuration")
+        assert settings["data"]["server_stabilization_time"] == "7s"
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("stanzas", "message"),
+    [
+        (
+            TOKEN + format_request("sys/mounts/x", type="odd"),
+            'hcl:9:2: initialize "sys-mounts-x", request "r" failed: status 400',
+        ),
+        (format_request("sys/mounts/x", type="kv"), "no client could log in"),
+        (format_request("auth/token/create", id="child"), "no client could log in"),
+        (TOKEN + format_request("sys/seal"), "could not be revoked"),
+        (TOKEN + SOCKET_AUDIT, "could not be audited: device main/"),
+    ],
+    ids=["request", "no login", "child token", "sealed", "audit device"],
+)
+async def test_failure_stores_nothing_and_the_next_start_succeeds(tmp_path, monkeypatch, stanzas, message):
+    monkeypatch.setattr(staging, "AUDIT_TIMEOUT_SECONDS", 0.05)
+    async with running_node(write_config(tmp_path, stanzas.replace("PORT", str(free_port())))) as node:
+        assert message in node.self_init_failure
+        assert node.core.store.applied_index == 0
+    async with running_node(write_config(tmp_path, TOKEN)) as node:
+        assert "x/" not in (await call(node, "read", "sys/mounts"))["data"]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("is_applied", [False, True])
+async def test_commit_with_an_unknown_outcome_does_not_repeat_the_requests(tmp_path, monkeypatch, is_applied):
+    import_records = Barrier.import_records
+    attempts = []
+
+    async def lose_first_result(barrier, operations):
+        attempts.append(operations)
+        if is_applied or len(attempts) > 1:
+            await import_records(barrier, operations)
+        if len(attempts) == 1:
+            raise CommitUnknown("timed out")
+
+    monkeypatch.setattr(Barrier, "import_records", lose_first_result)
+    monkeypatch.setattr(initializer, "RETRY_INTERVAL_SECONDS", 0)
+    async with running_node(write_config(tmp_path, TOKEN)) as node:
+        assert (await call(node, "read", "auth/token/lookup-self"))["data"]["id"] == "admin"
+        assert attempts == [attempts[0]] * (1 if is_applied else 2)
+        with pytest.raises(BarrierInitialized):
+            await import_records(node.core.store.barrier, attempts[0])
+
+
+def format_token_source(source):
+    return f'initialize "a" {{\n request "b" {{\n operation = "read"\n path = "x"\n token = {{ eval_type = "int", {source} }}\n }}\n}}\n'
+
+
+@pytest.mark.parametrize(
+    ("stanzas", "seal", "message"),
+    [
+        (ADMINISTRATOR, SEAL, "17:24: the environment variable FIRST_PASSWORD is not set"),
+        (ADMINISTRATOR, "", "3:3: initialize needs an auto-unseal seal"),
+        (format_token_source('eval_source = "file", path = "absent"'), SEAL, "5:10: cannot read absent: No such file"),
+        (
+            format_token_source('eval_source = "env", env_var = "WORD"'),
+            SEAL,
+            "5:10: the value cannot be converted to int$",
+        ),
+        (format_token_source('eval_source = "template", template = "{{ odd }}"'), SEAL, "5:10: template: .*odd"),
+        (
+            format_token_source('eval_source = "cel", expression = "1"'),
+            SEAL,
+            '5:10: eval_source "cel" is not available',
+        ),
+    ],
+    ids=["variable", "shamir", "file", "type", "template", "cel"],
+)
+async def test_unusable_stanza_stops_the_start_before_anything_is_written(tmp_path, stanzas, seal, message):
+    path, environ = write_config(tmp_path, stanzas, seal=seal), {"WORD": "secret"}
+    with pytest.raises(ConfigInvalid, match=f"server.hcl:{message}") as failure:
+        async with running_node(path, environ):
+            pass
+    assert not (tmp_path / "data").exists()
+    finding = diagnose([path], environ, skipped=CHECKS)[-1]
+    assert (finding.about, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
+
+
+@pytest.mark.integration
+async def test_initialized_node_ignores_the_stanzas_and_their_variables(tmp_path):
+    async with running_node(write_config(tmp_path, TOKEN)):
+        pass
+    async with running_node(write_config(tmp_path, ADMINISTRATOR), {}) as node:
+        assert "userpass/" not in (await call(node, "read", "sys/auth"))["data"]
+
+
+@pytest.mark.integration
+async def test_node_waits_for_an_unreachable_peer_says_why_and_rejects_init(tmp_path):
+    peer = f"http://127.0.0.1:{free_port()}"
+    path = write_config(tmp_path, TOKEN, "raft", storage_settings=f'retry_join {{ leader_api_addr = "{peer}" }}')
+    async with running_node(path, waits=False) as node:
+        manager = node.core.seal_manager
+        await wait_until(lambda: manager.get_seal_status()["warnings"])
+        assert f"a cluster may already exist on {peer}" in manager.get_seal_status()["warnings"][0]
+        with pytest.raises(BadRequest, match="has an initialize stanza"):
+            await manager.initialize(InitBody())
+        assert not manager.is_initialized
+
+
+@pytest.mark.integration
+async def test_dev_server_runs_the_requests(tmp_path):
+    (tmp_path / "dev.hcl").write_text(format_request("sys/mounts/x", type="kv") + "workers = 0")
+    flags = {"dev": True, "dev_root_token_id": "root", "dev_listen_address": "127.0.0.1:0"}
+    async with running_node(str(tmp_path / "dev.hcl"), **flags) as node:
+        assert "x/" in (await call(node, "read", "sys/mounts", "root"))["data"]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("require_verification", [False, True])
+async def test_first_recovery_keys_need_sudo_and_are_created_once(tmp_path, require_verification):
+    plan = {"secret_shares": 1, "secret_threshold": 1, "require_verification": require_verification}
+    async with running_node(write_config(tmp_path, TOKEN)) as node:
+        await call(node, "update", "sys/policy/plain", policy='path "sys/*" { capabilities = ["update"] }')
+        await call(node, "update", "auth/token/create", id="plain", policies=["plain"])
+        for token in ("", "plain"):
+            with pytest.raises(RequestFailed, match="status 403"):
+                await call(node, "update", "sys/rotate/recovery/init", token, **plan)
+        assert "keys" not in await call(node, "update", "sys/rekey-recovery-key/init", "", **plan)
+        first = await call(node, "update", "sys/rotate/recovery/init", **plan)
+        (key,) = first["data"]["keys"]
+        if require_verification:
+            assert node.core.seal_manager.rekey_recovery.lacks_recovery_keys
+            await call(node, "update", "sys/rotate/recovery/verify", key=key, nonce=first["verification_nonce"])
+        assert "keys" not in await call(node, "update", "sys/rotate/recovery/init", **plan)
+        attempt = await call(node, "update", "sys/generate-root/attempt", "")
+        assert (await call(node, "update", "sys/generate-root/update", "", key=key, nonce=attempt["nonce"]))["complete"]

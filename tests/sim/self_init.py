@@ -1,0 +1,151 @@
+"""Simulate Raft nodes that start from one configuration: `python -m sim.self_init SEEDS [FIRST_SEED]`.
+
+The real `FounderElection` decides. Each query of a survey, each write and each step of a join is a separate event, and
+between any two a node may be killed, lose its disk or be partitioned. A cluster is modelled as its ID on a disk.
+"""
+
+import random
+import sys
+from collections import Counter
+from collections.abc import Iterator
+
+from sim.history import Violation
+
+from strongroom_node.ha.join.founder import FounderElection, NodeState
+
+HOSTILE_STEPS = 600
+CALM_STEPS = 3000
+
+
+class SimNode:
+    def __init__(self, world: "SelfInitWorld", address: str) -> None:
+        self.world = world
+        self.address = address
+        self.tasks: list[Iterator[None]] = []  # empty while the process is down
+        self.wipe_disk()
+
+    def wipe_disk(self) -> None:
+        self.tasks = []
+        self.has_log = False
+        self.cluster: int | None = None
+        # Without a configured node_id, an empty node generates a new one.
+        self.node_id = f"{self.world.rng.random()}" if self.world.generates_ids else self.address
+
+    def start(self) -> None:
+        self.election = self.world.election_type(self.node_id, f"{self.world.rng.random()}", self.address)
+        self.is_invited = False
+        self.tasks = [self._initialize(), self._join()]
+
+    @property
+    def storage(self) -> NodeState:
+        if self.cluster is not None or self.is_invited:
+            return NodeState.MEMBER
+        return NodeState.CLAIMED if self.has_log else NodeState.EMPTY
+
+    def _list_targets(self) -> list["SimNode"]:
+        targets = [node for node in self.world.nodes if node is not self or self.world.lists_itself]
+        return self.world.rng.sample(targets, len(targets))
+
+    def _initialize(self) -> Iterator[None]:
+        while self.cluster is None:
+            survey = {}
+            for target in self._list_targets():
+                is_reachable = self.world.can_reach(self, target)
+                survey[target.address] = target.election.build_report(target.storage) if is_reachable else "timeout"
+                yield
+            if self.election.decide(self.storage, survey).is_founder:
+                yield  # the requests run
+                self.has_log = True
+                yield
+                self.cluster = self.world.create_cluster(self)
+            yield
+
+    def _join(self) -> Iterator[None]:
+        while self.cluster is None:
+            for target in self._list_targets():
+                yield
+                cluster = target.cluster
+                if self.cluster is None and cluster is not None and self.world.can_reach(self, target):
+                    self.is_invited = True
+                    yield
+                    if target.cluster == cluster and self.world.can_reach(self, target):
+                        self.cluster = cluster
+                    self.is_invited = False
+            yield
+
+
+class SelfInitWorld:
+    def __init__(self, seed: int, election_type: type[FounderElection] = FounderElection) -> None:
+        self.rng = rng = random.Random(seed)
+        self.election_type = election_type
+        self.generates_ids = rng.random() < 0.5
+        self.lists_itself = rng.random() < 0.5
+        self.fault_rate = rng.choice([0.01, 0.03, 0.1])
+        self.nodes = [SimNode(self, f"http://n{number}") for number in range(rng.choice([1, 2, 3, 3, 3, 5]))]
+        self.cut_links: set[tuple[str, str]] = set()
+        self.paused: SimNode | None = None
+        self.counts: Counter[str] = Counter()
+
+    def can_reach(self, source: SimNode, target: SimNode) -> bool:
+        return bool(target.tasks) and (source.address, target.address) not in self.cut_links
+
+    def create_cluster(self, founder: SimNode) -> int:
+        holders = [node.address for node in self.nodes if node.cluster is not None]
+        if holders:
+            raise Violation(f"{founder.address} initialized a second cluster; the first is on {holders}")
+        self.counts["clusters"] += 1
+        return self.counts["clusters"]
+
+    def run(self) -> None:
+        for _ in range(HOSTILE_STEPS):
+            if self.rng.random() < self.fault_rate:
+                self._inject_fault()
+            self._run_step()
+        self.cut_links.clear()
+        self.paused = None
+        for _ in range(CALM_STEPS):
+            if all(node.cluster is not None for node in self.nodes):
+                return
+            self._run_step()
+        raise Violation("the nodes did not form a cluster after the faults had ended")
+
+    def _run_step(self) -> None:
+        node = self.rng.choice(self.nodes)
+        if not node.tasks:
+            node.start()
+        elif node is not self.paused:  # its tasks wait, for example for a KMS, while it still responds
+            next(self.rng.choice(node.tasks), None)
+
+    def _inject_fault(self) -> None:
+        node = self.rng.choice(self.nodes)
+        fault = self.rng.choice(["kill", "wipe", "wipe", "partition", "heal", "pause"])
+        self.counts[fault] += 1
+        match fault:
+            case "kill":
+                node.tasks = []
+            case "wipe":
+                node.wipe_disk()
+            case "partition":
+                self.cut_links.add((node.address, self.rng.choice(self.nodes).address))
+            case "heal":
+                self.cut_links.clear()
+            case "pause":
+                self.paused = node if self.paused is None else None
+
+
+def main() -> None:
+    count = int(sys.argv[1])
+    first = int(sys.argv[2]) if len(sys.argv) > 2 else 0
+    totals: Counter[str] = Counter()
+    for seed in range(first, first + count):
+        world = SelfInitWorld(seed)
+        try:
+            world.run()
+        except Violation as error:
+            raise SystemExit(f"seed {seed}: {error}") from error
+        totals += world.counts
+    print(f"{count} schedules without a violation; {dict(totals)}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+import pytest
+from sim.history import Violation
+from sim.self_init import SelfInitWorld
+
+from strongroom_node.ha.join.founder import Decision, FounderElection
+
+
+def run_schedules(seeds, election_type=FounderElection):
+    for seed in seeds:
+        try:
+            SelfInitWorld(seed, election_type).run()
+        except Violation as error:
+            raise Violation(f"seed {seed}: {error}") from error
+
+
+@pytest.mark.parametrize("count", [50, pytest.param(20_000, marks=pytest.mark.slow)])
+def test_nodes_form_exactly_one_cluster_despite_kills_partitions_and_lost_disks(count):
+    run_schedules(range(count))
+
+
+class SingleSurvey(FounderElection):
+    def decide(self, storage, survey):
+        decision = super().decide(storage, survey)
+        return decision if decision.reason else Decision(is_founder=True)
+
+
+class IgnoresUnreachableNodes(FounderElection):
+    def decide(self, storage, survey):
+        return super().decide(storage, {address: report for address, report in survey.items() if report != "timeout"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("election_type", [SingleSurvey, IgnoresUnreachableNodes])
+def test_simulator_finds_a_second_cluster_with_a_weaker_election(election_type):
+    with pytest.raises(Violation, match="second cluster"):
+        run_schedules(range(20_000), election_type)
