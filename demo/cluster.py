@@ -4,47 +4,76 @@
 """
 
 import argparse
-import json
 import secrets
-import urllib.request
 from pathlib import Path
 
+import hvac
 from nodes import PROJECT, DemoFailed, Nodes, stop_left_over
 
 RUN = PROJECT / "run" / "cluster"
 
-SEAL = """
-seal "static" {{
+STANZAS = """
+seal "static" {
   current_key_id = "play"
-  current_key    = "file://{key}"
-}}
+  current_key    = "file://RUN_DIRECTORY/seal-key"
+}
+
+audit "file" "main" {
+  options { file_path = "NODE_DIRECTORY/audit.log" }
+}
+
+initialize "administrator" {
+  request "policy" {
+    operation = "update"
+    path      = "sys/policies/acl/admin"
+    data = {
+      policy = <<-POLICY
+        path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }
+      POLICY
+    }
+  }
+  request "method" {
+    operation = "update"
+    path      = "sys/auth/userpass"
+    data      = { type = "userpass" }
+  }
+  request "user" {
+    operation = "update"
+    path      = "auth/userpass/users/admin"
+    data = {
+      password       = { eval_type = "string", eval_source = "file", path = "RUN_DIRECTORY/password" }
+      token_policies = ["admin"]
+    }
+  }
+}
+
+initialize "raft" {
+  request "autopilot" {
+    operation = "update"
+    path      = "sys/storage/raft/autopilot/configuration"
+    data      = { server_stabilization_time = "1s" }  # how long a new node must keep up before it becomes a voter
+  }
+}
 """
 
 
 def create_cluster(run: Path) -> Nodes:
-    """Create and initialize a cluster in the run directory."""
-    nodes = Nodes.create(run, SEAL.format(key=run / "seal-key"))
+    """Write the files of a new cluster in the run directory. Its nodes initialize themselves."""
+    nodes = Nodes.create(run, STANZAS.replace("RUN_DIRECTORY", str(run)))
     nodes.write_private("seal-key", secrets.token_hex(32))
-    first = nodes.nodes[0]
-    nodes.start(first)
-    init_result = json.loads(_put(f"{first.address}/v1/sys/init", {"recovery_shares": 1, "recovery_threshold": 1}))
-    nodes.write_private("token", init_result["root_token"])
-    nodes.wait(lambda: first.health() == 200, "the first node is active")
-    _put(
-        f"{first.address}/v1/sys/storage/raft/autopilot/configuration",
-        {"server_stabilization_time": "1s"},  # how long a new node must keep up before it becomes a voter
-        init_result["root_token"],
-    )
-    nodes.write_private("recovery-key", init_result["recovery_keys_base64"][0])
+    nodes.write_private("password", secrets.token_hex(16), end="")  # a line break would be part of the password
     return nodes
 
 
-def _put(url: str, body: object, token: str = "") -> bytes:
-    request = urllib.request.Request(  # noqa: S310 -- our own loopback address
-        url, json.dumps(body).encode(), {"X-Vault-Token": token}, method="PUT"
-    )
-    with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 -- the same
-        return response.read()
+def log_in(nodes: Nodes) -> str:
+    """Log in as the administrator, store and return the token, and create a recovery key if there is none."""
+    client = hvac.Client(url=nodes.active().address, token="")
+    client.auth.userpass.login("admin", (nodes.run / "password").read_text())
+    nodes.write_private("token", client.token)
+    if not (nodes.run / "recovery-key").exists():
+        response = client.write("sys/rotate/recovery/init", secret_shares=1, secret_threshold=1)
+        nodes.write_private("recovery-key", response["data"]["keys_base64"][0])
+    return str(client.token)
 
 
 def start(nodes: Nodes) -> None:
@@ -57,7 +86,8 @@ def start(nodes: Nodes) -> None:
     nodes.active()
     for node in nodes.nodes:
         nodes.wait(lambda node=node: node.health() in {200, 429}, f"{node.name} serves")
-    nodes.wait_for_voters((nodes.run / "token").read_text().strip())
+    has_administrator = (nodes.run / "password").exists()  # the cluster of an earlier release has a root token instead
+    nodes.wait_for_voters(log_in(nodes) if has_administrator else (nodes.run / "token").read_text().strip())
 
 
 def print_status(nodes: Nodes) -> None:
@@ -69,8 +99,8 @@ def print_status(nodes: Nodes) -> None:
     print(f"""
 load balancer  {nodes.balancer_address}
 web UI         {nodes.balancer_address}/ui/
-root token     in {run_directory}/token, readable by you only
-logs           {run_directory}/node-1.log and so on
+user admin     its password and a token are in {run_directory}/password and token, readable by you only
+logs           {run_directory}/node-1.log, node-1/audit.log and so on
 try            export VAULT_ADDR={nodes.balancer_address} VAULT_TOKEN=$(cat {run_directory}/token)
                .venv/bin/strongroom operator members
 drill          {nodes.drill_command}

@@ -53,7 +53,7 @@ listener "tcp" {{
   cluster_address = "127.0.0.1:{cluster_port}"
   tls_disable     = true   # only on the loopback address
 }}
-{seal}
+{stanzas}
 api_addr     = "http://127.0.0.1:{port}"
 cluster_addr = "https://127.0.0.1:{cluster_port}"
 ui           = true
@@ -99,10 +99,11 @@ class Nodes:
         self.balancer_address = ""
 
     @classmethod
-    def create(cls, run: Path, seal: str = "", database: str = "") -> "Nodes":
+    def create(cls, run: Path, stanzas: str = "", database: str = "") -> "Nodes":
         """Create the directories and files of a new cluster, and delete any earlier ones.
 
-        `seal` is a stanza, empty for key shares. `database` is the address of a PostgreSQL storage, if any.
+        `stanzas` are added to each configuration, with the node's directory for NODE_DIRECTORY. Without a seal among
+        them, the nodes need key shares. `database` is the address of a PostgreSQL storage, if any.
         """
         shutil.rmtree(run, ignore_errors=True)
         run.mkdir(mode=0o700, parents=True)
@@ -119,7 +120,12 @@ class Nodes:
             storage = (POSTGRESQL if database else RAFT).format(
                 name=node.name, folder=node.folder, joins=joins, database=database
             )
-            text = CONFIGURATION.format(storage=storage, port=port, cluster_port=choose_port(port + 1), seal=seal)
+            text = CONFIGURATION.format(
+                storage=storage,
+                port=port,
+                cluster_port=choose_port(port + 1),
+                stanzas=stanzas.replace("NODE_DIRECTORY", str(node.folder)),
+            )
             nodes.write_private(f"{node.name}/server.hcl", text)
             nodes.nodes.append(node)
         nodes.write_private("ports", json.dumps({"front": choose_port(BALANCER_PORT), "nodes": ports}))
@@ -150,13 +156,13 @@ class Nodes:
             Node(f"node-{number}", self.run / f"node-{number}", port) for number, port in enumerate(ports["nodes"], 1)
         ]
 
-    def write_private(self, name: str, text: str) -> Path:
+    def write_private(self, name: str, text: str, end: str = "\n") -> Path:
         """Write a file in the run directory that only its owner can read."""
         path = self.run / name
         path.unlink(missing_ok=True)
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(descriptor, "w") as file:
-            file.write(text + "\n")
+            file.write(text + end)
         return path
 
     # --- processes

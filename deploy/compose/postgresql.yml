@@ -1,5 +1,12 @@
-# Two nodes on one PostgreSQL, configured by VAULT_LOCAL_CONFIG alone: `docker compose -f deploy/compose/postgresql.yml up -d`
-# Change the password in both places before you store real secrets.
+# Two nodes on one PostgreSQL. Generate the seal's key and the first password once, start, and log in:
+#   (umask 077; set -C; printf 'SEAL_KEY=%s\nADMIN_PASSWORD=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) > strongroom.env)
+#   docker compose --env-file strongroom.env -f deploy/compose/postgresql.yml up -d
+#   VAULT_ADDR=http://127.0.0.1:8200 vault login -method=userpass username=admin
+# Change the database's password in both places before you store real secrets.
+x-secrets: &secrets
+  SEAL_KEY: "${SEAL_KEY:?see the top of this file}"
+  ADMIN_PASSWORD: "${ADMIN_PASSWORD:-}"  # read only at the first start
+
 x-node: &node
   image: strongroom
   build: {context: ../.., dockerfile: deploy/container/Containerfile}
@@ -28,13 +35,13 @@ services:
     healthcheck: {test: ["CMD-SHELL", "pg_isready -U vault"], interval: 5s, timeout: 5s, retries: 10}
   one:
     <<: *node
-    environment: {VAULT_ADDR: "http://127.0.0.1:8200", VAULT_API_ADDR: "http://one:8200", VAULT_CLUSTER_ADDR: "https://one:8201", VAULT_LOCAL_CONFIG: *configuration}
+    environment: {<<: *secrets, VAULT_ADDR: "http://127.0.0.1:8200", VAULT_API_ADDR: "http://one:8200", VAULT_CLUSTER_ADDR: "https://one:8201", VAULT_LOCAL_CONFIG: *configuration}
     ports: ["127.0.0.1:8200:8200"]
-    volumes: ["one:/vault/data", "one-logs:/vault/logs"]
+    volumes: ["./config/initialize.hcl:/vault/config/initialize.hcl:ro", "one:/vault/data", "one-logs:/vault/logs"]
   two:
     <<: *node
-    environment: {VAULT_ADDR: "http://127.0.0.1:8200", VAULT_API_ADDR: "http://two:8200", VAULT_CLUSTER_ADDR: "https://two:8201", VAULT_LOCAL_CONFIG: *configuration}
+    environment: {<<: *secrets, VAULT_ADDR: "http://127.0.0.1:8200", VAULT_API_ADDR: "http://two:8200", VAULT_CLUSTER_ADDR: "https://two:8201", VAULT_LOCAL_CONFIG: *configuration}
     ports: ["127.0.0.1:8210:8200"]
-    volumes: ["two:/vault/data", "two-logs:/vault/logs"]
+    volumes: ["./config/initialize.hcl:/vault/config/initialize.hcl:ro", "two:/vault/data", "two-logs:/vault/logs"]
 
 volumes: {database: {}, one: {}, two: {}, one-logs: {}, two-logs: {}}

@@ -1,7 +1,11 @@
-# Three nodes and a load balancer on one machine: `docker compose -f deploy/compose/raft.yml up -d`, then
-#   export VAULT_ADDR=http://127.0.0.1:8200
-#   docker compose -f deploy/compose/raft.yml exec one vault operator init
-#   docker compose -f deploy/compose/raft.yml exec one vault operator unseal      (three times; the same on two and three)
+# Three nodes and a load balancer on one machine. Generate the seal's key and the first password once, start, and log in:
+#   (umask 077; set -C; printf 'SEAL_KEY=%s\nADMIN_PASSWORD=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) > strongroom.env)
+#   docker compose --env-file strongroom.env -f deploy/compose/raft.yml up -d
+#   VAULT_ADDR=http://127.0.0.1:8200 vault login -method=userpass username=admin
+x-secrets: &secrets
+  SEAL_KEY: "${SEAL_KEY:?see the top of this file}"
+  ADMIN_PASSWORD: "${ADMIN_PASSWORD:-}"  # read only at the first start
+
 x-node: &node
   image: strongroom
   build: {context: ../.., dockerfile: deploy/container/Containerfile}
@@ -17,18 +21,18 @@ x-node: &node
 services:
   one:
     <<: *node
-    environment: {VAULT_ADDR: "http://127.0.0.1:8200", VAULT_RAFT_NODE_ID: one, VAULT_API_ADDR: "http://one:8200", VAULT_CLUSTER_ADDR: "https://one:8201"}
-    volumes: ["./config/node.hcl:/vault/config/node.hcl:ro", "one:/vault/data", "one-logs:/vault/logs"]
+    environment: {<<: *secrets, VAULT_ADDR: "http://127.0.0.1:8200", VAULT_RAFT_NODE_ID: one, VAULT_API_ADDR: "http://one:8200", VAULT_CLUSTER_ADDR: "https://one:8201"}
+    volumes: ["./config/node.hcl:/vault/config/node.hcl:ro", "./config/initialize.hcl:/vault/config/initialize.hcl:ro", "one:/vault/data", "one-logs:/vault/logs"]
     networks: [cluster]
   two:
     <<: *node
-    environment: {VAULT_ADDR: "http://127.0.0.1:8200", VAULT_RAFT_NODE_ID: two, VAULT_API_ADDR: "http://two:8200", VAULT_CLUSTER_ADDR: "https://two:8201"}
-    volumes: ["./config/node.hcl:/vault/config/node.hcl:ro", "two:/vault/data", "two-logs:/vault/logs"]
+    environment: {<<: *secrets, VAULT_ADDR: "http://127.0.0.1:8200", VAULT_RAFT_NODE_ID: two, VAULT_API_ADDR: "http://two:8200", VAULT_CLUSTER_ADDR: "https://two:8201"}
+    volumes: ["./config/node.hcl:/vault/config/node.hcl:ro", "./config/initialize.hcl:/vault/config/initialize.hcl:ro", "two:/vault/data", "two-logs:/vault/logs"]
     networks: [cluster]
   three:
     <<: *node
-    environment: {VAULT_ADDR: "http://127.0.0.1:8200", VAULT_RAFT_NODE_ID: three, VAULT_API_ADDR: "http://three:8200", VAULT_CLUSTER_ADDR: "https://three:8201"}
-    volumes: ["./config/node.hcl:/vault/config/node.hcl:ro", "three:/vault/data", "three-logs:/vault/logs"]
+    environment: {<<: *secrets, VAULT_ADDR: "http://127.0.0.1:8200", VAULT_RAFT_NODE_ID: three, VAULT_API_ADDR: "http://three:8200", VAULT_CLUSTER_ADDR: "https://three:8201"}
+    volumes: ["./config/node.hcl:/vault/config/node.hcl:ro", "./config/initialize.hcl:/vault/config/initialize.hcl:ro", "three:/vault/data", "three-logs:/vault/logs"]
     networks: [cluster]
   balancer:
     image: haproxy:2.8

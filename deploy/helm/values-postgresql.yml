@@ -1,5 +1,6 @@
 # Three nodes on one PostgreSQL database, for the hashicorp/vault chart. Their disks hold only local copies.
 #   kubectl create secret generic vault-database --from-literal=url='postgres://vault:PASSWORD@HOST:5432/vault?sslmode=verify-full'
+#   kubectl create secret generic vault-keys --from-literal=seal-key=$(openssl rand -hex 32) --from-literal=admin-password=$(openssl rand -hex 16)
 #   helm install vault hashicorp/vault -f values-postgresql.yml
 # Configure TLS as in values-raft.yml.
 global:
@@ -18,6 +19,8 @@ server:
     - envName: VAULT_PG_CONNECTION_URL
       secretName: vault-database
       secretKey: url
+    - {envName: SEAL_KEY, secretName: vault-keys, secretKey: seal-key}
+    - {envName: ADMIN_PASSWORD, secretName: vault-keys, secretKey: admin-password}
   extraVolumes:
     - type: secret
       name: vault-tls
@@ -61,3 +64,41 @@ server:
       enable_unauthenticated_access = []
       telemetry { disable_hostname = true }
       service_registration "kubernetes" {}
+
+      # Keep a copy of this key: the data is lost without it. In production, prefer a KMS.
+      seal "static" {
+        current_key_id = "1"
+        current_key    = "env://SEAL_KEY"
+      }
+
+      audit "file" "main" {
+        options { file_path = "stdout" }
+      }
+
+      # The first start creates the user `admin`. Log in with `vault login -method=userpass username=admin`, change the
+      # password, and create recovery keys with `vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3`.
+      initialize "administrator" {
+        request "policy" {
+          operation = "update"
+          path      = "sys/policies/acl/admin"
+          data = {
+            policy = <<-POLICY
+              path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }
+            POLICY
+          }
+        }
+        request "method" {
+          operation = "update"
+          path      = "sys/auth/userpass"
+          data      = { type = "userpass" }
+        }
+        request "user" {
+          operation = "update"
+          path      = "auth/userpass/users/admin"
+          data = {
+            password       = { eval_type = "string", eval_source = "env", env_var = "ADMIN_PASSWORD", require_present = true }
+            token_policies = ["admin"]
+            token_ttl      = "8h"
+          }
+        }
+      }

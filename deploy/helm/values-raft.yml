@@ -1,5 +1,6 @@
 # Three nodes with Raft storage, for the hashicorp/vault chart:
 #   kubectl create secret generic vault-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
+#   kubectl create secret generic vault-keys --from-literal=seal-key=$(openssl rand -hex 32) --from-literal=admin-password=$(openssl rand -hex 16)
 #   helm install vault hashicorp/vault -f values-raft.yml
 # The certificate needs SANs for vault, vault-active, 127.0.0.1 and each pod (vault-0.vault-internal and so on). Do not use
 # *.vault-internal: OpenSSL rejects a wildcard before a single label, so the pods could not join.
@@ -15,6 +16,9 @@ server:
     tag: latest
   extraEnvironmentVars:
     VAULT_CACERT: /vault/userconfig/vault-tls/ca.crt
+  extraSecretEnvironmentVars:
+    - {envName: SEAL_KEY, secretName: vault-keys, secretKey: seal-key}
+    - {envName: ADMIN_PASSWORD, secretName: vault-keys, secretKey: admin-password}
   extraVolumes:
     - type: secret
       name: vault-tls
@@ -29,7 +33,7 @@ server:
   volumeMounts: [{name: tmp, mountPath: /tmp}]
   # The chart sleeps for five seconds before it stops a server, and requests in flight then get five more to finish.
   terminationGracePeriodSeconds: 30
-  # Readiness needs an unsealed server. Liveness needs only a response, because a restart would not unseal it.
+  # Readiness needs an unsealed server. Liveness needs only a response, because a pod may be waiting for the others.
   readinessProbe:
     enabled: true
     path: /v1/sys/health?standbyok=true
@@ -76,3 +80,41 @@ server:
         enable_unauthenticated_access = []
         telemetry { disable_hostname = true }
         service_registration "kubernetes" {}
+
+        # Keep a copy of this key: the data is lost without it. In production, prefer a KMS.
+        seal "static" {
+          current_key_id = "1"
+          current_key    = "env://SEAL_KEY"
+        }
+
+        audit "file" "main" {
+          options { file_path = "/vault/audit/audit.log" }
+        }
+
+        # The first start creates the user `admin`. Log in with `vault login -method=userpass username=admin`, change the
+        # password, and create recovery keys with `vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3`.
+        initialize "administrator" {
+          request "policy" {
+            operation = "update"
+            path      = "sys/policies/acl/admin"
+            data = {
+              policy = <<-POLICY
+                path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }
+              POLICY
+            }
+          }
+          request "method" {
+            operation = "update"
+            path      = "sys/auth/userpass"
+            data      = { type = "userpass" }
+          }
+          request "user" {
+            operation = "update"
+            path      = "auth/userpass/users/admin"
+            data = {
+              password       = { eval_type = "string", eval_source = "env", env_var = "ADMIN_PASSWORD", require_present = true }
+              token_policies = ["admin"]
+              token_ttl      = "8h"
+            }
+          }
+        }

@@ -25,6 +25,7 @@ from support.servers.pods import GATEWAY, Manifests, Pod, make_network
 
 WAIT_SECONDS_MAX = 120
 API_PORT = 6443
+ADMIN_PASSWORD = "first-password"
 # These match the values files.
 NAMES = ["vault", "vault-active", *(f"vault-{number}.vault-internal" for number in range(3))]
 
@@ -115,6 +116,27 @@ def unseal(pods):
         pod.environment["VAULT_TOKEN"] = token
 
 
+def check_sealed_pods(pods):
+    for pod in pods:
+        wait(lambda pod=pod: status(pod) == 2, f"{pod.name} answers, sealed", pods)
+    assert [pod.run("healthcheck.sh").returncode for pod in pods] == [0] * len(pods)
+    print("the image's own check finds them healthy")
+    if "livenessProbe" in pods[0].container:
+        wait(lambda: all(pod.passes("livenessProbe") for pod in pods), "sealed pods are alive", pods)
+    assert not any(pod.passes("readinessProbe") for pod in pods)
+
+
+def log_in(pods):
+    """Wait until the pods have initialized and unsealed themselves, and log in as the administrator."""
+    for pod in pods:
+        wait(lambda pod=pod: status(pod) == 0, f"{pod.name} is unsealed", pods)
+    assert [pod.run("healthcheck.sh").returncode for pod in pods] == [0] * len(pods)
+    wait(lambda: all(pod.passes("livenessProbe") for pod in pods), "the pods are alive", pods)
+    token = asked(pods[0], "write", "-field=token", "auth/userpass/login/admin", f"password={ADMIN_PASSWORD}")
+    for pod in pods:
+        pod.environment["VAULT_TOKEN"] = token.strip()
+
+
 def identity(pod):
     """Read the kernel's information about the process named `vault`."""
     number = pod.run("pidof", "vault").stdout.strip()
@@ -128,14 +150,12 @@ def play(manifests, image, folder, before):
     pods = [Pod(manifests, number, image, folder, before) for number in range(manifests.set["spec"]["replicas"])]
     for pod in pods:
         pod.start()
-    for pod in pods:
-        wait(lambda pod=pod: status(pod) == 2, f"{pod.name} answers, sealed", pods)
-    assert [pod.run("healthcheck.sh").returncode for pod in pods] == [0] * len(pods)
-    print("the image's own check finds them healthy")
-    if "livenessProbe" in manifests.container:
-        wait(lambda: all(pod.passes("livenessProbe") for pod in pods), "sealed pods are alive", pods)
-    assert not any(pod.passes("readinessProbe") for pod in pods)
-    unseal(pods)
+    has_stanzas = 'initialize "' in configuration(pods[0])
+    if has_stanzas:
+        log_in(pods)
+    else:
+        check_sealed_pods(pods)
+        unseal(pods)
     wait(lambda: all(pod.passes("readinessProbe") for pod in pods), "unsealed pods are ready", pods)
     scheme = pods[0].environment["VAULT_ADDR"].partition(":")[0]
     assert [status(pod, f"-address={scheme}://[::1]:8200") for pod in pods] == [0] * len(pods)
@@ -151,9 +171,9 @@ def play(manifests, image, folder, before):
     rest = [pod for pod in pods if pod is not leader]
     asked(leader, "secrets", "enable", "-path=kv", "kv")
     asked(rest[0], "kv", "put", "kv/a", "x=1")
-    if any(each["name"] == "audit" for each in manifests.container["volumeMounts"]):
-        asked(rest[0], "audit", "enable", "file", "file_path=/vault/audit/audit.log")
-        print("audit records go to /vault/audit")
+    if has_stanzas:
+        assert "main/" in asked(rest[0], "audit", "list")
+        print("the audit device of the stanza is enabled")
     print(f"{leader.name} stopped by the hook within its grace, in {leader.stop():.1f} s")
     wait(lambda: len(set(active(manifests)) - {name}) == 1, "another pod is active", pods)
     assert name not in active(manifests)
@@ -178,6 +198,7 @@ def main():
         secrets = {
             "vault-tls": {"tls.crt": issued.pem, "tls.key": issued.key_pem, "ca.crt": authority.pem},
             "vault-database": {"url": database.url.replace("127.0.0.1", GATEWAY)},
+            "vault-keys": {"seal-key": "ab" * 32, "admin-password": ADMIN_PASSWORD},
             "account": {"token": "of-the-pod", "ca.crt": authority.pem, "namespace": "default"},
         }
         service = {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": str(API_PORT)}

@@ -3,10 +3,12 @@
 import json
 import re
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 import yaml
+from support.harness.clusters.cluster import Cluster
 from support.servers.debian import package
 
 from strongroom_node.config.load import merge_sources
@@ -14,6 +16,7 @@ from strongroom_node.config.sources import ConfigSource, parse_source
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 COMPOSE = DEPLOY / "compose"
+INITIALIZE = COMPOSE / "config/initialize.hcl"
 
 
 def read(file):
@@ -41,10 +44,13 @@ CONFIGURATIONS = {
 @pytest.mark.parametrize("name", CONFIGURATIONS)
 def test_shipped_configuration_has_no_unexpected_warning(name):
     """The only expected warning is the documented one: a listener inside a container network has no TLS."""
-    source = ConfigSource(name, parse_source(name, CONFIGURATIONS[name]()))
+    texts = [CONFIGURATIONS[name](), *([INITIALIZE.read_text()] if name.startswith("compose") else [])]
+    sources = [ConfigSource(name, parse_source(name, text)) for text in texts]
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
-    loaded = merge_sources([source], {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
+    loaded = merge_sources(sources, {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
     assert [str(notice) for notice in loaded.notices if "TLS disabled" not in str(notice)] == []
+    assert [request.name for request in loaded.config.initialize] == ["policy", "method", "user"]
+    assert loaded.config.audit_devices
     assert loaded.config.enable_unauthenticated_access == ()
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
 
@@ -61,6 +67,21 @@ def test_compose_files_reference_existing_files_volumes_and_services(name):
             context = COMPOSE / each["build"]["context"]
             assert (context / each["build"]["dockerfile"]).is_file()
             assert each["environment"]["VAULT_API_ADDR"].startswith("http://")
+            assert each["environment"].keys() >= {"SEAL_KEY", "ADMIN_PASSWORD"}
+            assert any(volume.startswith("./config/initialize.hcl:") for volume in each["volumes"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["compose/raft", "helm/raft", "helm/postgresql"])
+def test_shipped_stanzas_give_an_audited_server_with_an_administrator(tmp_path, name):
+    text = INITIALIZE.read_text() if name.startswith("compose") else CONFIGURATIONS[name]()
+    stanzas = re.sub("/vault/(logs|audit)", str(tmp_path), text[text.index('seal "static"') :])
+    environment = {"SEAL_KEY": "ab" * 32, "ADMIN_PASSWORD": "first"}
+    with closing(Cluster(tmp_path, 1, seal="", extra=stanzas, environment=environment)) as cluster:
+        cluster.start(cluster["n0"])
+        login = cluster.leader().request("POST", "auth/userpass/login/admin", {"password": "first"})
+        cluster.token = login.body["auth"]["client_token"]
+        assert "main/" in cluster.root(cluster["n0"], "GET", "sys/audit").data
 
 
 def takes(command, **environment):
@@ -73,6 +94,7 @@ def takes(command, **environment):
 def test_docker_compose_accepts_the_compose_files(name):
     compose = package("docker-compose")
     modules = {"PYTHONPATH": str(compose.path("/usr/lib/python3/dist-packages"))}
+    modules["SEAL_KEY"] = "key"
     takes([compose.program, "--file", COMPOSE / f"{name}.yml", "config", "--quiet"], **compose.environment, **modules)
 
 
