@@ -2,7 +2,7 @@ import pytest
 from sim.history import Violation
 from sim.self_init import SelfInitWorld
 
-from strongroom_node.ha.join.founder import Decision, FounderElection
+from strongroom_node.ha.join.founder import FounderElection
 
 
 def run_schedules(seeds, election_type=FounderElection):
@@ -18,10 +18,9 @@ def test_nodes_form_exactly_one_cluster_despite_kills_partitions_and_lost_disks(
     run_schedules(range(count))
 
 
-class SingleSurvey(FounderElection):
-    def decide(self, storage, survey):
-        decision = super().decide(storage, survey)
-        return decision if decision.reason else Decision(is_founder=True)
+class IgnoresOtherCandidates(FounderElection):
+    def _find_rival(self, _storage, _others):
+        return ""
 
 
 class IgnoresUnreachableNodes(FounderElection):
@@ -30,7 +29,7 @@ class IgnoresUnreachableNodes(FounderElection):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("election_type", [SingleSurvey, IgnoresUnreachableNodes])
+@pytest.mark.parametrize("election_type", [IgnoresOtherCandidates, IgnoresUnreachableNodes])
 def test_simulator_finds_a_second_cluster_with_a_weaker_election(election_type):
     with pytest.raises(Violation, match="second cluster"):
         run_schedules(range(20_000), election_type)
