@@ -6,6 +6,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -96,8 +97,8 @@ def test_audit_log_of_the_founder_verifies(cluster):
     require_one_cluster(cluster)
     environment = {"VAULT_ADDR": cluster["n0"].address, "VAULT_TOKEN": cluster.token, "HOME": str(cluster.folder)}
     command = [BINARY, "audit", "verify", cluster["n0"].folder / "audit.log"]
-    result = subprocess.run(command, env=environment, check=False, capture_output=True, text=True)
-    assert result.returncode == 0, result.stdout + result.stderr
+    run = partial(subprocess.run, command, env=environment, check=False, capture_output=True)
+    cluster.wait(lambda: run().returncode == 0, "the chains from before and after the commit have anchors")
 
 
 @pytest.mark.slow
