@@ -14,6 +14,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509 import ocsp
 from support.fakes.acme import Client, b64, make_csr, running_names
+from support.servers.hsms import TransitKeys
+from support.servers.transit_server import running_transit_server
 from support.takeover.estates import estate
 from support.takeover.reads import assert_identical_reads, record_reads
 from support.takeover.servers import TIMEOUT_SECONDS, retry
@@ -317,3 +319,38 @@ def test_unused_eab_key_registers_an_account_and_a_used_one_does_not(server, acm
     assert asyncio.run(client.register(externalAccountBinding=client.bind(acme.bindings["new"])))[0] == 201
     client = Client(client.mounted, client.base)
     assert asyncio.run(client.register(externalAccountBinding=client.bind(acme.bindings["idle"])))[0] >= 400
+
+
+@estate(products=("openbao",))
+def special_keys(source):
+    """Create a CA for each ML-DSA parameter set, and one whose key is in a transit server."""
+    hsm = TransitKeys(source.enter(running_transit_server("openbao")))
+    source.post("sys/mounts/pki-keys", type="pki")
+    config = "sys/external-keys/configs/pki-hsm"
+    source.post(config, **hsm.config)
+    source.post(f"{config}/keys/ca", **hsm.create_key("ca", "p384"))
+    source.post(f"{config}/keys/ca/grants/pki-keys")
+    source.post("pki-keys/roles/web", allow_any_name=True, ttl="1h", key_type="mldsa", key_bits=65)
+    keys = {f"mldsa{bits}": ("internal", {"key_type": "mldsa", "key_bits": bits}) for bits in (44, 65, 87)}
+    leaves = {}
+    for name, (key_source, fields) in (keys | {"external": ("kms", {"external_key_ref": "pki-hsm:ca"})}).items():
+        source.post(f"pki-keys/root/generate/{key_source}", common_name=name, issuer_name=name, key_name=name, **fields)
+        leaves[name] = issue(source, f"pki-keys/issuer/{name}/issue/web")
+        source.post("pki-keys/revoke", serial_number=leaves[name]["serial_number"])
+    return leaves, {name: source.get(f"pki-keys/issuer/{name}") for name in leaves}
+
+
+def test_mldsa_and_external_keys_issue_and_keep_their_crls(server, special_keys):
+    assert server.list_omitted("pki-keys/") == {}
+    assert server.get("pki-keys/key/external")["key_type"] == "external-key"
+    leaves, issuers = special_keys
+    for name, before in issuers.items():
+        after = server.get(f"pki-keys/issuer/{name}")
+        assert after["revocation_signature_algorithm"] == before["revocation_signature_algorithm"]
+        issued = issue(server, f"pki-keys/issuer/{name}/issue/web")
+        assert issued["private_key_type"] == "mldsa"
+        load_certificate(issued).verify_directly_issued_by(load_certificate(before))
+        server.post("pki-keys/revoke", serial_number=issued["serial_number"])
+        crl = read_crl(server, f"pki-keys/issuer/{name}/crl/der")
+        assert crl.crl.is_signature_valid(load_certificate(before).public_key())
+        assert crl.entries.keys() == {load_certificate(leaf).serial_number for leaf in (leaves[name], issued)}

@@ -8,8 +8,9 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from joserfc.jwk import ECKey
+from support.fakes.hsm import FakeHSM
 from support.harness.node import START
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 
@@ -218,3 +219,19 @@ def test_mount_is_omitted_if_it_would_lose_a_revocation_its_urls_its_default_or_
     mount_pki(storage, root, "default/").put("config/issuers", {"default": 1})
     mount_pki(storage, root, "number/").put("crls/config", b"{")
     assert list_reasons(plan(storage, tmp_path)).keys() == {"revocation/", "urls/", "issuer/", "default/", "number/"}
+
+
+async def test_external_key_is_carried_and_its_missing_crl_is_signed_after_the_start(tmp_path, monkeypatch):
+    storage, root = SourceStorage(), CA("root")
+    mount = mount_pki(storage, root)
+    public = root.key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    external = {"private_key_type": "external-key", "external_key_type": "ec", "external_key_ref": "hsm:ca"}
+    mount.put("config/key/key-root", external | {"public_key": public})
+    root.revoke(mount, 2)
+    hsm = FakeHSM.install(monkeypatch)
+    async with taken_over(storage, tmp_path) as node:
+        assert list_reasons(node.report) == {}
+        assert "until its external key has signed one" in list_reasons(node.report, "changed")["pki/crl"]
+        await hsm.register(node, "ca", root.key, ["pki"])
+        await node.core.periodic.run_hooks()
+        assert await read_crl(node) == (1, [2])
