@@ -31,6 +31,7 @@ SUDO: Final = (
     "sys/config/ui/headers",
     "sys/config/ui/headers/{}",
     "sys/drill",
+    "sys/events/recording",
     "sys/events/webhooks",
     "sys/events/webhooks/{*}",
     "sys/import",

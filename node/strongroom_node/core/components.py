@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
@@ -135,11 +136,8 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.request_round)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
-    plugins.register(
-        declare_identity_engine(
-            identity, mounts.get_by_accessor, lambda: plugins.list_names("auth"), tokens.lookup_access_grant
-        )
-    )
+    list_auth = partial(plugins.list_names, "auth")
+    plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, list_auth, tokens.lookup_access_grant))
     return Components(
         namespace=namespace,
         scope=scope,

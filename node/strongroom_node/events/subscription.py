@@ -27,7 +27,7 @@ ACCESS_ENDED: Final = 4403
 EVENTS_LOST: Final = 4410
 """The close codes. Ours are 4000 plus the corresponding HTTP status."""
 
-LOST_MESSAGE: Final = "the events after this position are not available; read the current state and subscribe anew"
+LOST_MESSAGE: Final = "the events after this position are not available; subscribe again, then read the current state"
 
 
 class SubscriberAccess(Protocol):
