@@ -51,6 +51,10 @@ full-drill-command: $(READY) ## Test `strongroom operator drill` on real cluster
 full-events: $(READY) ## Test event subscriptions through failovers on each storage, and with Go clients and plugins
 	@$(BIN)/pytest -m "slow or interop" -rs $(ARGS) tests/faults/test_events.py tests/interop/test_event_storages.py tests/interop/plugins/test_events.py
 
+.PHONY: full-external-keys
+full-external-keys: $(READY) ## Sign with SoftHSM in the workers of three nodes and of a secondary site, through a failover
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/interop/test_external_keys.py
+
 .PHONY: full-faults
 full-faults: $(READY) ## Test killed processes, full disks and corrupt journals
 	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/faults

@@ -10,7 +10,7 @@ from strongroom_node.external_keys.registry import load_provider
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.system import SystemView
 from strongroom_storage.view import StorageView
@@ -55,7 +55,7 @@ class ExternalKeyService:
         return await create_client(provider, config.values, context)
 
     async def open_backend(self, name: str, system: SystemView) -> "KeyBackend":
-        """Return the backend of a configuration. Any write of the configuration replaces it. Raises BadRequest."""
+        """Return the backend of a configuration. Any write of the configuration replaces it."""
         config = CONFIGS.get(self.view, name)
         if config is None:
             raise BadRequest(f'config "{name}" does not exist')
@@ -65,7 +65,9 @@ class ExternalKeyService:
                 provider = await load_provider(config.plugin)
                 client = await self.create_client(config, system)
             except BadRequest as error:
-                raise BadRequest(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
+                # It was valid where it was written, so this node lacks something, such as a library.
+                with self._get_connection(PREFIX + name).track_call("login"):
+                    raise SystemRejected(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
             from strongroom_node.external_keys.backend import KeyBackend  # noqa: PLC0415 -- loaded by now
 
             # Concurrent callers must share one limit. The client that is dropped here has no connection yet.

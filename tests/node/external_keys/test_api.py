@@ -94,3 +94,11 @@ async def test_patch_cannot_send_the_stored_token_to_another_address(node):
     other = {"address": "http://127.0.0.1:2"}
     assert "credentials again: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", other))
     await node.request("patch", f"{CONFIGS}/r", "root", other, token="new")
+
+
+async def test_node_that_lacks_the_library_reports_the_connection_as_failed(node):
+    node.core.config.pkcs11_libraries["vendor"] = "/nonexistent/library.so"
+    await node.request("update", f"{CONFIGS}/r", plugin="pkcs11", lib="vendor", slot=1, pin="1234", verify=False)
+    node.core.config.pkcs11_libraries.clear()
+    assert "unknown library alias" in str(await node.expect_error("update", f"{CONFIGS}/r/keys/k", label="k"))
+    assert (await node.request("read", "sys/connections")).data["connections"][0]["state"] == "refused"
