@@ -89,7 +89,7 @@ class TestSoftHSM(ExternalKeySuite):
         with pytest.raises(BadRequest, match="restricted to another mechanism"):
             await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])
 
-    async def test_input_that_the_hsm_rejects_interrupts_nobody(self, node, hsm):
+    async def test_input_that_the_hsm_rejects_interrupts_no_other_call(self, node, hsm):
         keys = await register(node, hsm, "rsa")
         public_key = await keys.fetch_public_key("hsm:k")
         with pytest.raises(BadRequest):

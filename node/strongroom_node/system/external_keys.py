@@ -238,7 +238,7 @@ PATHS: Final = allow_in_namespaces(
     Path("external-keys/configs", fields=PAGE_FIELDS, list=list_configs, help="List the configured HSMs and KMSs."),
     Path(
         "external-keys/configs/{config}",
-        fields=_CONFIG | _PLUGIN | _VERIFY,
+        fields={**_CONFIG, **_PLUGIN, **_VERIFY},
         read=read_config,
         update=write_config,
         patch=write_config,
@@ -255,7 +255,7 @@ PATHS: Final = allow_in_namespaces(
     ),
     Path(
         "external-keys/configs/{config}/keys/{key}",
-        fields=_KEY | _VERIFY,
+        fields={**_KEY, **_VERIFY},
         read=read_key,
         update=write_key,
         patch=write_key,

@@ -3,6 +3,7 @@
 A subclass has a fixture `hsm`, which returns a `Driver`, and needs the fixture `node`.
 """
 
+from abc import ABC, abstractmethod
 from functools import cache
 
 import pytest
@@ -41,7 +42,7 @@ def generate_key(kind):
     return AESGCM(AESGCM.generate_key(256)) if kind == "cipher" else _generate_rsa_key()
 
 
-class Driver:
+class Driver(ABC):
     """Controls the service behind a provider."""
 
     config: dict
@@ -49,15 +50,17 @@ class Driver:
     wrong_credentials: dict
     has_associated_data = True
 
+    @abstractmethod
     def create_key(self, name, kind):
         """Create a key, or replace it, and return the fields that register it."""
-        raise NotImplementedError
 
+    @abstractmethod
     def delete_key(self, name):
-        raise NotImplementedError
+        """Delete a key."""
 
+    @abstractmethod
     def set_down(self, is_down):
-        raise NotImplementedError
+        """Start or end an outage."""
 
 
 async def register(node, hsm, kind, mount="app", name="k"):
@@ -81,7 +84,7 @@ class ExternalKeySuite:
             }.get(kind) or ((ec.ECDSA(scheme.hash),) if kind in CURVES else ())
             public_key.verify(signature, b"data", *arguments)
 
-    async def test_ciphertext_decrypts_and_a_modified_one_interrupts_nobody(self, node, hsm):
+    async def test_ciphertext_decrypts_and_a_modified_one_interrupts_no_other_call(self, node, hsm):
         keys, context = await register(node, hsm, "cipher"), b"context" if hsm.has_associated_data else b""
         ciphertext = await keys.encrypt("hsm:k", b"plaintext", context)
         assert b"plaintext" not in ciphertext

@@ -119,7 +119,7 @@ def find_issuer_with_key(tx: Transaction, stored: StoredCA) -> Issuer | None:
 
 
 def require_same_location(existing: StoredCA, stored: StoredCA) -> None:
-    """Raise BadRequest if an issuer has this key elsewhere, so that nobody believes it has moved into an HSM."""
+    """Raise BadRequest if an issuer has this key elsewhere, instead of suggesting that it moved into an HSM."""
     if existing.external_key_ref != stored.external_key_ref:
         raise BadRequest(f"the issuer {existing.id} has this key, with another external_key_ref: delete it first")
 

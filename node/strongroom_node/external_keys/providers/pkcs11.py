@@ -1,7 +1,7 @@
 """The `pkcs11` provider: keys in an HSM whose library the server's configuration names.
 
 Only the root namespace may use it. A library acts with the host's files and credentials, a few wrong PINs lock a token,
-and one hung call blocks the library for everybody, including the seal.
+and one hung call blocks the library for all callers, including the seal.
 """
 
 from collections.abc import Callable

@@ -30,7 +30,7 @@ _CHECK_PLAINTEXT: Final = b"strongroom key check"
 
 def build_verifier(public: bytes) -> SigningVersion:
     """Return a version that has only this public key, in DER. Raises BadRequest for an unsupported type."""
-    key = load_public_key(public)
+    key: object = load_public_key(public)  # a backup may hold any type
     version_class: type[SigningVersion]
     if isinstance(key, rsa.RSAPublicKey):
         version_class, name = RSAVersion, f"rsa-{key.key_size}"
