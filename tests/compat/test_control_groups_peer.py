@@ -35,11 +35,13 @@ path "MOUNT/own" {
     }
   }
 }
-path "sys/control-group/authorize" { capabilities = ["update"] }
+path "sys/control-group/*" { capabilities = ["update"] }
 """
 
 IMPROVEMENTS = {
     "second unwrap": ((200, {"k": "v"}), (400, None)),
+    "read that another policy grants": ((200, {"k": "v"}), (200, None)),
+    "data for a caller who cannot read": ({"k": "w"}, {"k": "<redacted>"}),
     "own approval": ((500, None), (400, None)),
     "repeated approval": ((500, None), (400, None)),
     "unwrap after an approver left": ((200, {"k": "v"}), (400, None)),
@@ -138,6 +140,18 @@ class Scenario:
         self.approve("self-authorization", "alice", own)
         self.unwrap("unwrap after self-authorization", own)
 
+        self.root(f"sys/policies/acl/a-{self.mount}", policy=f'path "{self.mount}/db" {{ capabilities = ["read"] }}')
+        token = self.root("auth/token/create", policies=[self.mount, f"a-{self.mount}"])["auth"]["client_token"]
+        self.record("read that another policy grants", token, "GET", f"{self.mount}/db")
+
+        nested = self.defer("write", "POST", "other", k="w")
+        _, state = self.send("eve", "POST", "sys/control-group/request", accessor=nested["accessor"])
+        self.results["data for a caller who cannot read"] = state["data"]["request_data"]
+        subgroup = self.root("identity/group", member_entity_ids=[self.entities["eve"]])["data"]["id"]
+        self.root(f"identity/group/name/{self.mount}", member_group_ids=[subgroup])
+        self.approve("approval by a direct member", "bob", nested)
+        self.approve("approval by an indirect member", "eve", nested)
+
         stale = self.approve_fully(self.defer("read", "GET", "db"))
         self.set_members("bob")
         self.unwrap("unwrap after an approver left", stale)
@@ -155,4 +169,5 @@ def test_scenarios_have_the_same_results(dev_server, unique):
         theirs = Scenario(peer, mount).run()
     ours = Scenario(dev_server, mount).run()
     assert {name: (theirs[name], result) for name, result in ours.items() if result != theirs[name]} == IMPROVEMENTS
+    assert ours["approval by an indirect member"] == (200, {"approved": True})
     assert (ours["unwrap"], ours["secret after the unwrap"]) == ((200, {"k": "v"}), (200, {"k": "w"}))

@@ -2,10 +2,13 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
-from support.harness.clusters.cluster import PATIENT, SHAMIR, Unanswered, running_cluster
+from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Unanswered, running_cluster
 from support.harness.clusters.workers import only_workers, workers
+from support.servers.released import unpack
+from support.servers.server import BINARY
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -19,7 +22,6 @@ CONTROLLED = (
 def set_up(cluster, policy=CONTROLLED):
     """Return the tokens of a requester and of an approver."""
     active = cluster.leader()
-    cluster.wait(lambda: cluster.format() >= 4, "the storage format")
     cluster.root(active, "POST", "sys/mounts/kv", {"type": "kv-v2"})
     cluster.root(active, "POST", "sys/policies/acl/requester", {"policy": policy})
     authorize = 'path "sys/control-group/authorize" { capabilities = ["update"] }'
@@ -33,6 +35,10 @@ def set_up(cluster, policy=CONTROLLED):
     )
     cluster.root(active, "POST", "identity/group/name/g", {"member_entity_ids": [approver["entity_id"]]})
     return requester["client_token"], approver["client_token"]
+
+
+def wait_for_format(cluster):
+    cluster.wait(lambda: cluster.format() >= 4, "the storage format of control groups")
 
 
 def approve(node, response, approver):
@@ -53,6 +59,7 @@ def unwrap(node, token):
 
 def test_concurrent_unwraps_and_a_killed_leader_run_each_write_at_most_once(tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        wait_for_format(cluster)
         requester, approver = set_up(cluster)
         nodes, active = list(cluster), cluster.leader()
         for number in range(REQUESTS):
@@ -80,6 +87,7 @@ def test_concurrent_unwraps_and_a_killed_leader_run_each_write_at_most_once(tmp_
 
 def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):
     with running_cluster(tmp_path, count=2, seal=SHAMIR, binary=only_workers(tmp_path)) as cluster:
+        wait_for_format(cluster)
         requester, approver = set_up(cluster, OPEN)
         cluster.root(cluster.leader(), "POST", "kv/data/x", {"data": {"k": "v"}})
         cluster.wait(lambda: all(map(workers, cluster)), "every node has workers")
@@ -89,3 +97,29 @@ def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):
             token = approve(node, node.request("GET", "kv/data/x", None, requester), approver)
             assert node.request("POST", "sys/wrapping/unwrap", None, token).data["data"] == {"k": "v"}
             assert unwrap(node, token) == 400
+
+
+def test_policy_that_an_older_release_stored_denies_during_the_upgrade_and_is_enforced_after_it(tmp_path):
+    (tmp_path / "released").mkdir()
+    with closing(Cluster(tmp_path / "cluster", 3, binary=unpack(tmp_path / "released", "64e7ff1"))) as cluster:
+        cluster.patience = 120
+        cluster.found()
+        requester, approver = set_up(cluster)
+        cluster.root(cluster.leader(), "POST", "kv/data/x", {"data": {"k": "v"}})
+        cluster.binary = BINARY
+
+        def upgrade(node):
+            cluster.stop(node)
+            cluster.start(node)
+            cluster.unseal(node)
+            cluster.wait(lambda: cluster.health(node) in {200, 429}, f"{node.name} serves")
+
+        first, *others = cluster.standbys()
+        others.append(cluster.leader())
+        upgrade(first)
+        assert first.request("GET", "kv/data/x", None, requester).status == 403
+        for node in others:
+            upgrade(node)
+        wait_for_format(cluster)
+        token = approve(first, first.request("GET", "kv/data/x", None, requester), approver)
+        assert unwrap(first, token) == 200

@@ -244,8 +244,8 @@ class Pipeline:
             raise PolicyDenied
         approvals = self._components.approvals
         if decision.control_groups:
+            approvals.admit(request, decision)  # may deny here what an older active node would allow
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
-            approvals.admit(request, decision)
         # A rebuilt response only reports a write that has committed, for which the passcode was used up.
         if decision.mfa_methods and not request.written and not approvals.has_passed_mfa(request, decision):
             await self._require_active()  # only the active node can record the attempt

@@ -28,8 +28,6 @@ AUTHORIZATIONS_MAX: Final = 128
 _LISTING_BATCH_SIZE: Final = 16
 """Requests that a listing describes before it yields, in about a millisecond."""
 
-_INVALID_ACCESSOR: Final = "invalid accessor"
-
 
 class _Reviewer:
     """The caller of these paths, and what it may do with a pending request."""
@@ -122,7 +120,7 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
     if pending is not None and tx is not None:
         pending = store.get_in(tx, pending.key)
     if pending is None:
-        raise BadRequest(_INVALID_ACCESSOR)
+        raise BadRequest("invalid accessor")
     return pending
 
 

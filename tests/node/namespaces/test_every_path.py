@@ -34,7 +34,7 @@ COUNTERS = re.compile(r"(ns/\w+/)?counters/")
 """A usage report makes the node store the counters of all namespaces."""
 
 ROOT_ONLY = (
-    r"(audit|config|loggers|pprof|raw|storage/raft|re(key|key-recovery-key)|rotate|generate-root|seal).*"
+    r"(audit|config(?!/control-group)|loggers|pprof|raw|storage/raft|re(key|key-recovery-key)|rotate|generate-root|seal).*"
     r"|plugins/(pins|reload).*"
     r"|quotas/(config|rate-limit.*)|decode-token|drill|ha-status|host-info|in-flight-req|key-status|metrics|monitor"
     r"|replication/.*|step-down|sync/config|takeover.*|undo/snapshot|version-history"

@@ -61,6 +61,18 @@ async def test_reads_and_key_operations_are_served_and_writes_are_redirected(pai
         assert error.address == east.address
 
 
+async def test_request_that_needs_approval_is_redirected(pair):
+    east, west = pair.east, pair.west
+    stanza = 'control_group { factor "f" { identity { group_names = ["g"]\n approvals = 1 } } }'
+    await east.request("update", "kv/data/a", data={"value": "controlled"})
+    await east.request("update", "sys/policies/acl/gated", policy=f'path "kv/*" {{ capabilities = ["read"] {stanza} }}')
+    token = (await east.request("update", "auth/token/create", policies=["gated"])).auth.client_token
+    pending = (await east.request("read", "kv/data/a", token=token)).wrap_info
+    await pair.link()
+    assert isinstance(await west.expect_error("read", "kv/data/a", token=token), RedirectToActive)
+    assert isinstance(await west.expect_error("update", "sys/wrapping/unwrap", token=pending.token), RedirectToActive)
+
+
 async def test_a_new_token_works_at_once_also_in_a_namespace(pair):
     await pair.link()
     await pair.east.request("update", "sys/namespaces/team")

@@ -15,7 +15,7 @@ def find_lost_condition(
 ) -> tuple[str, str] | None:
     """Return a policy that the child lacks, and the pattern of a conditional rule on whose paths the child has access.
 
-    A wildcard pattern stands for its whole directory, and so does a name that `has_spellings`.
+    The whole directory is checked for a wildcard pattern, and for a name that `has_spellings`.
     """
     for policy, pattern in parent_acl.list_conditional_patterns():
         if policy in kept_policies:

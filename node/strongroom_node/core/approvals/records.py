@@ -96,7 +96,7 @@ def derive_client(entry: TokenEntry, entity_id: str) -> str:
 
 
 def encrypt_call(wrapping_token: str, call: bytes) -> bytes:
-    """Encrypt an encoded request. It has the requester's token, which nobody must learn from the store alone."""
+    """Encrypt an encoded request. It has the requester's token, which the store alone must not reveal."""
     return _derive_cipher(wrapping_token).encrypt(_NONCE, call, None)
 
 

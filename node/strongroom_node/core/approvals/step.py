@@ -118,7 +118,7 @@ class ApprovalStep:
     # --- in the policy step
 
     def admit(self, request: Request, decision: Decision) -> None:
-        """Mark a request as controlled. Raises PermissionDenied if it could never run."""
+        """Mark a request as controlled. Raises RequestError if it could never run."""
         declaration = request.declaration
         if declaration is not None and (declaration.where is Where.OWN or declaration.streams):
             raise PermissionDenied(
@@ -129,6 +129,8 @@ class ApprovalStep:
                 f"permission denied: the request needs approval, and that needs storage format {_FORMAT}, which not "
                 "all nodes of this cluster support yet"
             )
+        if request.inline_entry is not None:  # its token does not outlive the request
+            raise BadRequest("a request with inline authentication cannot wait for approval; log in first")
         if request.written:  # the active node was lost after it stored the request, and the token is lost with it
             raise Unavailable("the response to a request that needs approval cannot be rebuilt")
         request.approval = ApprovalState(decision, _get_approved(request))

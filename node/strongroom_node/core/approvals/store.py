@@ -74,11 +74,11 @@ class ApprovalStore:
         return self._read_record(self._tokens.lookup_accessor(accessor))
 
     def find_by_key(self, key: str) -> PendingRequest | None:
-        """Return a request by one of the results of `list_keys`, unless it has ended."""
+        """Return a request by one of the results of `list_keys`, unless its token is gone."""
         return self._read_record(self._tokens.lookup_key(key))
 
     def list_keys(self) -> list[str]:
-        """Return the keys of all pending requests and of some that have ended, in the order of their expiry."""
+        """Return the keys of all pending requests and of some obsolete ones, in the order of their expiry."""
         return [_get_token_key(name) for name in self.view.list_page(_INDEX, limit=PENDING_MAX)]
 
     def _read_record(self, entry: TokenEntry | None) -> PendingRequest | None:
@@ -100,7 +100,7 @@ class ApprovalStore:
     # --- writing, in a transaction of `view`
 
     def get_in(self, tx: Transaction, key: str) -> PendingRequest | None:
-        """Return a request as the transaction sees it, or None if it has ended."""
+        """Return a request as the transaction sees it, or None if its token is gone."""
         if not self._tokens.is_usable(tx, key):
             return None
         return tx.at(self._cubbyholes).get_checked(key + _RECORD, decode_pending)

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from support.harness.audit import run_audited_node
 from support.harness.node import running_node
 
 AUTHORIZE = 'path "sys/control-group/authorize" { capabilities = ["update"] }'
@@ -78,6 +79,12 @@ class Team:
 @pytest.fixture
 async def team():
     async with running_node() as node:
+        yield await Team(node).set_up()
+
+
+@pytest.fixture
+async def audited_team(tmp_path):
+    async with run_audited_node(tmp_path) as node:
         yield await Team(node).set_up()
 
 

@@ -58,11 +58,11 @@ async def test_values_are_shown_only_to_a_caller_who_could_read_them(team):
     assert (views["bob"]["reason"], views["bob"]["request_entity"]["name"]) == ("rotate für INC-7", "alice")
 
 
-async def test_write_only_value_is_shown_to_nobody(team):
+async def test_write_only_value_is_always_redacted(team):
     await team.root("sys/auth/userpass", type="userpass")
     await team.policy("gated", team.build_rule("auth/userpass/*"))
-    pending = await team.defer("alice", "update", "auth/userpass/users/x", password="p", token_ttl="1h", pasword="p")
-    expected = {"password": "<redacted>", "token_ttl": "1h", "pasword": "<redacted>"}
+    pending = await team.defer("alice", "update", "auth/userpass/users/x", password="p", token_ttl="1h", unknown="p")
+    expected = {"password": "<redacted>", "token_ttl": "1h", "unknown": "<redacted>"}
     assert (await team.show(pending, "root"))["request_data"] == expected
 
 

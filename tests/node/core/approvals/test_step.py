@@ -4,6 +4,7 @@ import asyncio
 import json
 
 import pytest
+from support.harness.audit import wait_for_entries
 
 from strongroom_node.core.approvals import step, store
 from strongroom_node.sdk.errors import (
@@ -13,7 +14,9 @@ from strongroom_node.sdk.errors import (
     PermissionDenied,
     RequestTooLarge,
     TooManyRequests,
+    Unavailable,
 )
+from strongroom_node.sdk.request import Operation, Request
 
 WRITE = ("alice", "update", "kv/data/prod/db")
 READ_ALL = 'path "kv/*" { capabilities = ["read"] }'
@@ -54,6 +57,49 @@ async def test_unwrap_returns_the_status_of_the_request_and_uses_up_the_approval
         await team.unwrap(missing)
     assert (await team.node.request("update", "sys/wrapping/unwrap", deleted.token)).raw.status == 404
     assert await team.list_pending("alice") == []
+
+
+async def test_audit_log_links_the_steps_and_names_the_requester_of_the_executed_request(audited_team, tmp_path):
+    team = audited_team
+    pending = await team.defer()
+    await team.approve(pending)
+    await team.unwrap(pending)
+    await wait_for_entries(team.node, tmp_path)
+    text = (tmp_path / "audit.log").read_text()
+    entries = [entry for entry in map(json.loads, text.splitlines()) if entry["type"] == "response"]
+    deferral, first, second, execution, unwrap = entries[-6:-1]
+    assert [entry["auth"]["entity_id"] for entry in (deferral, first, second, execution)] == [
+        team.entities[name] for name in ("alice", "bob", "carol", "alice")
+    ]
+    assert first["request"]["data"]["accessor"] == deferral["response"]["wrap_info"]["accessor"]
+    assert unwrap["request"]["client_token"] == deferral["response"]["wrap_info"]["token"]
+    assert (execution["request"]["id"], execution["request"]["path"]) == ("r.1", "kv/data/prod/db")
+    assert "hunter2" not in text
+
+
+async def test_approval_covers_the_engines_own_policy_check_of_an_equivalent_path(team):
+    await team.policy("gated", team.build_rule("sys/mounts/*"))
+    pending = await team.defer("alice", "update", "sys/mounts/kv/data/tune", description="approved")
+    await team.approve(pending)
+    await team.unwrap(pending)
+    assert (await team.send("root", "read", "sys/mounts/kv")).data["description"] == "approved"
+
+
+async def test_tool_that_needs_no_policy_is_denied_by_a_control_group_on_its_path(team):
+    await team.policy("gated", team.build_rule("sys/search"))
+    with pytest.raises(PermissionDenied):
+        await team.send("alice", "update", "sys/search", path="kv/")
+
+
+async def test_controlled_secret_cannot_be_synced_or_copied(team):
+    await team.policy("tools", 'path "sys/*" { capabilities = ["update"] }\n' + READ_ALL)
+    await team.add_person("alice", "gated", "tools")
+    with pytest.raises(PermissionDenied, match="may not read the secret"):
+        await team.send(
+            "alice", "update", "sys/sync/destinations/aws-sm/x/associations/set", mount="kv", secret_name="prod/db"
+        )
+    with pytest.raises(PermissionDenied, match="needs approval"):
+        await team.send("alice", "update", "sys/move", to="kv/open", copy=True, **{"from": "kv/prod/db"})
 
 
 async def test_requested_wrapping_applies_to_the_final_response(team):
@@ -285,9 +331,12 @@ async def test_groups_are_those_of_the_namespace_of_the_policy(team, tenant):
     await team.policy("approver", 'path "a/sys/control-group/authorize" { capabilities = ["update"] }')
     await tenant.policy("open", READ_ALL)
     await tenant.root("identity/group/name/guests", policies=["open"], member_entity_ids=[team.entities["alice"]])
-    await tenant.root(
-        "identity/group/name/security", member_entity_ids=[*tenant.entities.values(), team.entities["eve"]]
-    )
+    group_id = (await tenant.send("root", "read", "identity/group/name/security")).data["id"]
+    await team.send("root", "delete", "identity/group/name/security")
+    await team.root(f"sys/import/group/{group_id}", name="security")  # the two groups even have the same ID
+    await team.set_members("bob", "carol")
+    members = [*tenant.entities.values(), team.entities["eve"]]
+    await tenant.root("identity/group/name/security", member_entity_ids=members)
     pending = await tenant.defer(team.tokens["alice"])
     await tenant.approve(pending, "bob", "carol", team.tokens["eve"])
     assert (await tenant.show(pending, team.tokens["alice"]))["authorizations"] == []
@@ -301,3 +350,23 @@ async def test_tenants_condition_applies_to_a_guest_whose_home_policy_grants(tea
     pending = await tenant.defer(team.tokens["alice"])
     await tenant.approve(pending)
     assert await tenant.unwrap(pending)
+
+
+async def test_approval_that_is_lost_during_the_unwrap_does_not_count(team, monkeypatch):
+    pending = await team.defer()
+    await team.approve(pending)
+
+    async def remove_approver():
+        await team.set_members("carol")
+
+    await team.policy("gated", team.build_rule(approvals=1))
+    monkeypatch.setattr(team.node.core.namespaces.root.pipeline, "_require_active", remove_approver)
+    with pytest.raises(BadRequest, match="needs further approval"):
+        await team.unwrap(pending)
+
+
+async def test_response_of_a_lost_active_node_is_not_rebuilt_as_a_second_request(team):
+    request = Request(Operation.UPDATE, "kv/data/prod/db", {"data": {}}, token=team.tokens["alice"], written=("key",))
+    with pytest.raises(Unavailable):
+        await team.node.core.dispatcher.handle(request)
+    assert await team.list_pending("alice") == []
