@@ -54,7 +54,7 @@ async def test_secondary_sends_nothing_until_its_promotion_and_then_continues_th
             sites.succeed(east, "kv/data/a", {"data": {"k": "v"}})
             east.wait(lambda: sites.succeed(east, f"{PATH}/status", method="GET").data["state"] == "failing", "a 429")
             sites.wait_until_current(east, west)
-            (node,) = west  # a restart starts its duties anew, now with a queue
+            (node,) = west  # the restart begins its duties again, now with a queue
             west.stop(node)
             west.start(node)
             sites.wait_until_current(east, west)

@@ -74,7 +74,7 @@ class Collector:
             await self._store_progress([])
 
     async def _skip_lost_events(self) -> None:
-        """Continue at the latest event, and tell the receiver and the operator that some may be missing."""
+        """Continue at the latest event, and report to the receiver and the operator that some may be missing."""
         log = self._node.event_log
         await log.start_recording()
         self._position = log.get_position() or NO_POSITION

@@ -28,7 +28,7 @@ QUEUE_RESUME_FRACTION: Final = 0.9
 
 EVENTS_LOST: Final = "webhook/events-lost"
 NO_POSITION: Final = "00000000-0000-0000-0000-000000000000"
-"""Stands for the position while nothing is recorded. Reading after it reports a loss."""
+"""The position while nothing is recorded. Reading after it reports a loss."""
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -105,7 +105,9 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
 async def read_webhook(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a webhook's settings, without its URL and secret."""
     webhook = _get_store(engine).get_webhook(CONFIGS.key(request))
-    return webhook and Response(data={name: getattr(webhook.settings, name) for name in _SHOWN_FIELDS})
+    if webhook is None:
+        return None
+    return Response(data={name: getattr(webhook.settings, name) for name in _SHOWN_FIELDS})
 
 
 async def list_webhooks(engine: "SystemEngine", request: Request) -> Response | None:
