@@ -13,6 +13,7 @@ from strongroom_node.events import log as event_log
 from strongroom_node.sdk.errors import ClusterOnHold
 from strongroom_node.sdk.web import WebClient
 from strongroom_node.webhooks import collector, sender, store
+from strongroom_storage.errors import NotActive
 
 LOST = "webhook/events-lost"
 
@@ -211,3 +212,15 @@ async def test_approvers_get_a_chat_message_for_a_controlled_request(hook):
     text = hook.receiver.requests[0].json["text"]
     assert {f"`accessor: {pending.accessor}`", "`request_path: secret/data/db`"} <= set(text.splitlines())
     assert pending.token not in text
+
+
+async def test_deposed_leader_sends_nothing(hook, monkeypatch):
+    async def reject():
+        raise NotActive("another node was elected")
+
+    await hook.create()
+    node, webhook = hook.node.core.components.node, hook.node.core.webhooks.store.get_webhook("chat")
+    monkeypatch.setattr(node, "require_active", reject)
+    with pytest.raises(NotActive):
+        await sender.post_event(node, WebClient(is_pooled=False), webhook, store.create_notice("t", "m", 0))
+    assert hook.receiver.accepted == 0
