@@ -137,7 +137,7 @@ interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (ne
 	@$(BIN)/pytest -n 2 --dist worksteal -rs $(ARGS) $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`))
 
 .PHONY: ui
-ui: $(READY) ## Test the web UI in a browser (needs Chromium)
+ui: $(READY) ## Test the web UI in a browser (needs Chromium); `make lint-ui` checks its JavaScript
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/ui
 
 .PHONY: promises
