@@ -71,6 +71,10 @@ full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptio
 full-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py tests/packaging/test_plugins.py
 
+.PHONY: full-logins
+full-logins: $(READY) ## Audit stanzas, inline authentication and OIDC polling on three nodes, with OpenBao's clients
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/audit/test_cluster.py tests/node/runtime tests/node/auth/jwt
+
 .PHONY: full-namespaces
 full-namespaces: $(READY) ## Replay every area inside a namespace, by header and by path (`conformance` replays a sample)
 	@STRONGROOM_NAMESPACES_FULL=1 $(MAKE) conformance ARGS="-k in_a_namespace"

@@ -33,6 +33,13 @@ class TestOpenBao(ImportSuite):
         with running_api(BAO) as api:
             yield api
 
+    def test_an_oidc_role_keeps_its_callback_mode(self, source, target, tmp_path):
+        polling = {"callback_mode": "direct", "poll_interval": 7, "oidc_disable_confirmation": True}
+        source.post("sys/auth/oidc", type="oidc")
+        source.post("auth/oidc/role/ssh", user_claim="sub", allowed_redirect_uris="https://a/", **polling)
+        Importer(source, target, tmp_path).run("-yes")
+        assert target.get("auth/oidc/role/ssh").items() >= polling.items()
+
     def test_a_namespace_is_imported_alone_into_a_namespace(self, source, target, tmp_path):
         source.post("sys/namespaces/team")
         team = API(source.address, source.token, namespace="team")

@@ -1,12 +1,13 @@
 """Audit devices in a cluster: enabled once, written by every node, and verified against all anchors."""
 
 import json
+import signal
 import subprocess
 
 import pytest
 from support.harness.audit import entries_in
-from support.harness.clusters.cluster import SHAMIR, running_cluster
-from support.servers.server import BINARY, clean_environment
+from support.harness.clusters.cluster import SHAMIR, Cluster, running_cluster
+from support.servers.server import BINARY, ServerDidNotStart, clean_environment
 
 pytestmark = pytest.mark.integration
 
@@ -64,3 +65,48 @@ def test_unseal_request_is_recorded_without_its_key_share(tmp_path) -> None:
         cluster.wait(lambda: len(list_unseal_entries()) == 2, "a request and its answer")
         assert list_unseal_entries()[-1]["remote_address"] == "127.0.0.1"
         assert not [share for share in cluster.shares if share in log.read_text()]
+
+
+def format_stanza(log) -> str:
+    return f'audit "file" "main" {{ options {{ file_path = "{log}" }} }}\n'
+
+
+@pytest.mark.slow
+def test_stanza_is_applied_on_sighup_and_survives_a_restore_and_a_failover(tmp_path) -> None:
+    def reload(node):
+        (node.folder / "server.hcl").write_text(cluster.configuration(node) + node.extra)
+        node.process.send_signal(signal.SIGHUP)
+
+    def is_recorded(node, path):
+        log = node.folder / "audit.log"
+        node.request("GET", path, token=cluster.token)
+        return log.exists() and any(entry["request"]["path"] == path for entry in entries_in(log))
+
+    with running_cluster(tmp_path) as cluster:
+        leader, (standby, undeclared) = cluster.leader(), cluster.standbys()
+        snapshot = cluster.root(leader, "GET", "sys/storage/raft/snapshot").raw
+        for node in (standby, leader):
+            node.extra = format_stanza(node.folder / "audit.log")
+        reload(standby)
+        cluster.wait(lambda: "missing_audit_devices" in standby.request("GET", "sys/health").body, "it is reported")
+        reload(leader)
+        cluster.wait(lambda: is_recorded(leader, "sys/auth") and is_recorded(standby, "sys/audit-chains"), "both audit")
+        assert undeclared.request("DELETE", "sys/audit/main", token=cluster.token).status == 400
+
+        cluster.root(leader, "POST", "sys/storage/raft/snapshot", snapshot)
+        cluster.wait(lambda: is_recorded(leader, "sys/mounts"), "the restored cluster audits")
+
+        cluster.activate(undeclared)
+        cluster.wait(lambda: "has no stanza on this node" in undeclared.log, "the active node warns")
+        assert "main/" in cluster.root(undeclared, "GET", "sys/audit").data
+
+
+@pytest.mark.slow
+def test_stanza_with_an_unusable_file_stops_the_start_before_the_storage_is_opened(tmp_path) -> None:
+    cluster = Cluster(tmp_path, 1, extra=format_stanza(tmp_path))
+    try:
+        with pytest.raises(ServerDidNotStart, match=r'server.hcl:\d+:1: audit device "main/": .* unable to open'):
+            cluster.start(cluster["n0"])
+    finally:
+        cluster.close()
+    assert not list(cluster["n0"].data.iterdir())

@@ -10,7 +10,7 @@ from strongroom_node.sdk.path import Where
 
 
 def _opens_transaction(handler) -> bool:
-    """Return whether a handler, or a function that it calls in its own module, opens a transaction."""
+    """Return whether a handler, or a function that it calls in its own module or as `sibling.function`, opens a transaction."""
     handler = getattr(handler, "func", handler)  # unwrap a partial
     module = inspect.getmodule(handler)
     texts, visited = [inspect.getsource(handler)], {handler.__name__}
@@ -20,6 +20,11 @@ def _opens_transaction(handler) -> bool:
             if name not in visited and inspect.isfunction(callee) and callee.__module__ == module.__name__:
                 visited.add(name)
                 texts.append(inspect.getsource(callee))
+        for module_name, name in re.findall(r"await (\w+)\.(\w+)\(", text):
+            sibling = getattr(module, module_name, None)
+            is_sibling = inspect.ismodule(sibling) and sibling.__package__ == module.__package__
+            if is_sibling and ".transaction()" in inspect.getsource(getattr(sibling, name)):
+                return True
     return any(".transaction()" in text for text in texts)
 
 

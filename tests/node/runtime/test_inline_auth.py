@@ -178,14 +178,39 @@ async def test_quota_of_the_login_role_applies(node):
         await send(node, HEADERS)
 
 
-async def test_login_mfa_needs_its_header_and_the_active_node(node, monkeypatch):
+async def enroll_in_totp(node):
+    """Create the TOTP method `phone` for the JWT's entity, and return its ID and the entity's authenticator."""
     entity = (await send(node, HEADERS, path="auth/token/lookup-self")).data["entity_id"]
-    method = (await node.request("update", "identity/mfa/method/totp", issuer="Strongroom")).data["method_id"]
-    await node.request("update", "identity/mfa/login-enforcement/a", mfa_method_ids=method, auth_method_types="jwt")
+    method = (await node.request("update", "identity/mfa/method/totp", issuer="Strongroom", method_name="phone")).data[
+        "method_id"
+    ]
     key = await node.request("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)
+    return method, Authenticator(key.data["url"], node.now)
+
+
+async def test_rule_with_mfa_methods_needs_a_passcode(node):
+    _, authenticator = await enroll_in_totp(node)
+    await node.policy("ci", 'path "secret/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }')
+    for headers in (HEADERS, {**HEADERS, "X-Vault-MFA": "phone:000000"}):
+        with pytest.raises(PermissionDenied):
+            await send(node, headers)
+    assert (await send(node, {**HEADERS, "X-Vault-MFA": f"phone:{authenticator.passcode()}"})).data["data"]
+
+
+async def test_rule_with_a_control_group_rejects_the_request(node):
+    group = 'control_group = { factor "ops" { identity { group_names = ["ops"]\n approvals = 1 } } }'
+    await node.policy("ci", f'path "secret/*" {{ capabilities = ["read"]\n {group} }}')
+    with pytest.raises(BadRequest, match="inline authentication"):
+        await send(node, HEADERS)
+    assert not node.core.components.approvals.store.list_keys()
+
+
+async def test_login_mfa_needs_its_header_and_the_active_node(node, monkeypatch):
+    method, authenticator = await enroll_in_totp(node)
+    await node.request("update", "identity/mfa/login-enforcement/a", mfa_method_ids=method, auth_method_types="jwt")
     with pytest.raises(PermissionDenied, match="use the X-Vault-MFA header"):
         await send(node, HEADERS)
-    headers = {**HEADERS, "X-Vault-MFA": f"{method}:{Authenticator(key.data['url'], node.now).passcode()}"}
+    headers = {**HEADERS, "X-Vault-MFA": f"{method}:{authenticator.passcode()}"}
     assert (await send(node, headers)).data["data"]
     with pytest.raises(PermissionDenied):  # the passcode is spent
         await send(node, headers)
