@@ -130,7 +130,7 @@ async def test_renamed_stanza_that_conflicts_keeps_the_old_device(node, rules):
     ("text", "message"),
     [
         ('audit "file" {}', "3:1: audit needs a type and a path"),
-        ('audit "fiel" "a" {}', '3:1: unknown audit device type "fiel"'),
+        ('audit "disk" "a" {}', '3:1: unknown audit device type "disk"'),
         ('audit "file" "a/../b" {}', "3:1: audit has an invalid path"),
         ('audit "file" "a" {}', "3:1: .* file_path is required"),
         ('audit "http" "a" {}', "3:1: .* uri is required"),
