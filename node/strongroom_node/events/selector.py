@@ -19,11 +19,15 @@ class EventSelector:
         self._types = tuple(types)
         self._namespaces = tuple(namespaces)
         self._filter = parse_filter(filter_text) if filter_text.strip() else None
+        self._last_source: tuple[str, str] | None = None
+        self._is_last_source_wanted = False
 
     def matches(self, event: Event) -> bool:
         """Return whether the consumer wants an event."""
-        return (
-            matches_any(event.type, self._types)
-            and matches_any(event.namespace.rstrip("/"), self._namespaces)
-            and (self._filter is None or self._filter(event))
-        )
+        source = event.type, event.namespace
+        if source != self._last_source:  # most events follow one of the same type and namespace
+            self._last_source = source
+            self._is_last_source_wanted = matches_any(event.type, self._types) and matches_any(
+                event.namespace.rstrip("/"), self._namespaces
+            )
+        return self._is_last_source_wanted and (self._filter is None or self._filter(event))

@@ -16,7 +16,7 @@ CLOSE_TIMEOUT_SECONDS: Final = 2.0
 """How long to wait for the client's close frame. Closing earlier could reset the connection, and lose ours."""
 
 FRAMES_PER_SECOND_MAX: Final = 32
-"""A client only answers pings, and sends its own every few seconds."""
+"""A client only responds to pings, and sends its own every few seconds."""
 
 TOO_SLOW: Final = 4408
 """The close code for a stalled client: 4000 plus the corresponding HTTP status."""
