@@ -157,7 +157,7 @@ def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIss
 
 
 async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner, body: bytes) -> bytes | None:
-    """Sign a response. Return None if an external key cannot sign now; an anonymous client is not told why."""
+    """Sign a response. Return None if an external key cannot sign now; anonymous clients get no reason."""
     signer, options = revocation_signer
     if not signer.is_external:
         # Go's OCSP clients cannot verify PSS. Only an external key, which may support nothing else, uses it here.
