@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.harness.external_keys import get_external_keys
+from support.suites.ca_suite import ExternalCASuite
 
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.external_keys import ExternalKeyReplaced, SignatureScheme
@@ -70,7 +71,7 @@ async def register(node, hsm, kind, mount="app", name="k"):
     return get_external_keys(node, mount)
 
 
-class ExternalKeySuite:
+class ExternalKeySuite(ExternalCASuite):
     kinds = ("rsa", "rsa-pss", "p256", "p384", "p521", "ed25519")
 
     async def test_signatures_of_every_key_type_verify(self, node, hsm):
