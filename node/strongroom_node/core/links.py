@@ -29,6 +29,9 @@ class DescendantAccess(Protocol):
     def find_within(self, namespace_id: str) -> Namespace | None:
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
 
+    def open(self, namespace_id: str) -> "Components":
+        """Like `keep_open`, for a caller that is done before its next await."""
+
     def keep_open(self, namespace_id: str) -> AbstractContextManager["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
 

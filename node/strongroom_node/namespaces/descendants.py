@@ -120,6 +120,10 @@ class Descendants:
             return self._namespace.id, path
         return lineage.namespace.id, relative_path
 
+    def open(self, namespace_id: str) -> "Components":
+        """Like `keep_open`, for a caller that is done before its next await."""
+        return self._tree.open(self._require_within(namespace_id).id).components
+
     @contextmanager
     def keep_open(self, namespace_id: str) -> Iterator["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""

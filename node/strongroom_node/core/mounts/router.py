@@ -149,8 +149,10 @@ class Router:
     def find_spelling(self, path: str) -> Spelling | None:
         """Return `Route.find_spelling` for a full path, outside of a request."""
         route = self.find(path)
-        matched = None if route is None else route.match(path[len(route.mount.path) :], Operation.HELP)
-        return None if route is None or matched is None else route.find_spelling(matched[0])
+        if route is None or not route.names:
+            return None
+        matched = route.match(path[len(route.mount.path) :], Operation.HELP)
+        return None if matched is None else route.find_spelling(matched[0])
 
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""

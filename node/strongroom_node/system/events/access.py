@@ -63,7 +63,7 @@ class TokenEventAccess:
                 raise PolicyNotCompiled
             acl, path = acl.with_spelling(spelling), spelling.canonicalize(path)
         decision = acl.check(Operation.LIST, path)
-        return decision.allowed and matches_any(event.type, decision.event_types)
+        return decision.allowed and ("*" in decision.event_types or matches_any(event.type, decision.event_types))
 
     async def compile_policies(self, event: Event | None) -> None:
         """Compile what the checks need for the subscription, and for an event."""
@@ -78,10 +78,10 @@ class TokenEventAccess:
                 await components.acl_resolver.load_spelling(acl, spelling)
 
     def _get_rules(self, namespace_id: str) -> _Rules:
-        with self._descendants.keep_open(namespace_id) as components:
-            components.descendants.require_unlocked()
-            acl = components.acl_resolver.get_acl(*self._authenticate(components), inline=False)
-            return _Rules(acl, components.router)
+        components = self._descendants.open(namespace_id)
+        components.descendants.require_unlocked()
+        acl = components.acl_resolver.get_acl(*self._authenticate(components), inline=False)
+        return _Rules(acl, components.router)
 
     def _authenticate(self, components: Components) -> tuple[TokenEntry, tuple[str, ...]]:
         """Return the token's entry and its entity's policies. Raises PermissionDenied."""
