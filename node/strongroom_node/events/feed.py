@@ -1,6 +1,7 @@
 """This node's feed of events: it reads each event once for all subscriptions, and gives them turns to send."""
 
 import asyncio
+import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -8,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from strongroom_node.events.log import EventLog, LoggedEvent
+from strongroom_node.events.turns import TurnQueue, TurnRequest
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
 
@@ -16,9 +18,6 @@ TICK_SECONDS: Final = 1.0
 
 CACHED_EVENTS_MAX: Final = 1024
 _READ_EVENTS: Final = 16
-
-_TURNS_PER_ITERATION: Final = 8
-"""Turns between two iterations of the event loop, so that other requests wait for at most two milliseconds."""
 
 
 class FeedEnded(Exception):
@@ -46,7 +45,11 @@ class EventFeed:
         self._start_recording: Callable[[], Awaitable[None]] | None = None
         """None while subscriptions are rejected."""
         self._successors: OrderedDict[str, CachedEvent] = OrderedDict()
-        self._waiters: dict[asyncio.Future[None], str] = {}
+        self._waiters: set[asyncio.Future[float]] = set()
+        self._idle: dict[asyncio.Future[float], TurnRequest] = {}
+        """The waiters that had processed every event. The others are in `_turns`."""
+        self._turns = TurnQueue()
+        self._noticed_position = ""
         self._wakeup = asyncio.Event()
 
     async def prepare_subscription(self) -> None:
@@ -69,18 +72,24 @@ class EventFeed:
             return cached
         return self._successors.get(position)
 
-    async def wait_for_turn(self, position: str, generation: int) -> None:
-        """Wait until events follow a position, or for the next tick. Raises FeedEnded after `generation` has ended."""
+    async def wait_for_turn(self, position: str, generation: int, tenant: str, previous_turn_seconds: float) -> float:
+        """Wait for a turn after the next event or tick, and return its seconds. Raises FeedEnded after `generation`."""
         self._require_generation(generation)
-        waiter = asyncio.get_running_loop().create_future()
-        self._waiters[waiter] = position
-        if position != self.log.get_position():
+        waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+        request = TurnRequest(waiter, position, tenant, previous_turn_seconds)
+        if position == self.log.get_position():
+            self._idle[waiter] = request
+        else:
+            self._turns.add(request)
             self._wakeup.set()
+        self._waiters.add(waiter)
         try:
-            await waiter
+            seconds = await waiter
         finally:
-            del self._waiters[waiter]
+            self._waiters.remove(waiter)
+            self._idle.pop(waiter, None)
         self._require_generation(generation)
+        return seconds
 
     def _require_generation(self, generation: int) -> None:
         if generation != self.generation or self._start_recording is None:
@@ -99,7 +108,7 @@ class EventFeed:
         self._successors.clear()
         for waiter in self._waiters:
             if not waiter.done():
-                waiter.set_result(None)
+                waiter.set_result(0.0)
 
     def close(self) -> None:
         """End all subscriptions, and reject new ones until `run` starts again."""
@@ -115,24 +124,29 @@ class EventFeed:
         next_tick = loop.time() + TICK_SECONDS
         try:
             while True:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout_at(next_tick):
-                        await self._wakeup.wait()
+                yielded_at = time.perf_counter()
+                await asyncio.sleep(0)  # the granted turns run now
+                iteration_seconds = time.perf_counter() - yielded_at
+                if not self._turns:
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout_at(next_tick):
+                            await self._wakeup.wait()
                 self._wakeup.clear()
                 if is_tick := loop.time() >= next_tick:
                     next_tick = loop.time() + TICK_SECONDS
                     self.tick_count += 1
                 if self._waiters and get_node_state().is_cut_off:
                     self.end_all(NO_QUORUM)
-                elif self._waiters:
-                    await self._give_turns(None if is_tick else self.log.get_position())
+                elif self._idle:
+                    self._queue_idle(is_tick=is_tick)
+                self._turns.grant_slice(iteration_seconds)
         finally:
             self.close()
 
-    async def _give_turns(self, skipped_position: str | None) -> None:
-        waiters = [waiter for waiter, position in self._waiters.items() if position != skipped_position]
-        for number, waiter in enumerate(waiters, 1):
-            if not waiter.done():
-                waiter.set_result(None)
-            if number % _TURNS_PER_ITERATION == 0:
-                await asyncio.sleep(0)
+    def _queue_idle(self, *, is_tick: bool) -> None:
+        """Queue the idle subscriptions that have new events, or all of them at a tick."""
+        position = self.log.get_position()
+        if is_tick or position != self._noticed_position:
+            self._noticed_position = position
+            for request in [request for request in self._idle.values() if is_tick or request.position != position]:
+                self._turns.add(self._idle.pop(request.granted))

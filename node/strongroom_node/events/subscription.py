@@ -16,9 +16,6 @@ from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_me
 from strongroom_node.watch.protocol import LOCKED, UNREADABLE
 from strongroom_storage.errors import StorageError
 
-TURN_SECONDS: Final = 0.00025
-"""A turn ends after this time, because a caller's filter and policies decide how long an event takes."""
-
 PING_TICKS: Final = 15
 """Ticks between pings, which carry the position. Load balancers time out after about 30 s."""
 
@@ -54,6 +51,7 @@ class Subscription:
         access: SubscriberAccess,
         reserve: Callable[[], AbstractContextManager[None]],
         *,
+        tenant: str,
         is_json: bool,
     ) -> None:
         self._feed = feed
@@ -62,7 +60,9 @@ class Subscription:
         self._selector = selector
         self._access = access
         self._reserve = reserve
+        self._tenant = tenant
         self._is_json = is_json
+        self._previous_turn_seconds = 0.0
         self._checked_tick = self._pinged_tick = feed.tick_count
         self._cleanup = ExitStack()
 
@@ -72,8 +72,10 @@ class Subscription:
         yield b""
         try:
             while True:
-                await self._feed.wait_for_turn(self._position, self._generation)
-                yield await self._take_turn()
+                seconds = await self._feed.wait_for_turn(
+                    self._position, self._generation, self._tenant, self._previous_turn_seconds
+                )
+                yield await self._take_turn(seconds)
         except EventsLost:
             code, reason = EVENTS_LOST, LOST_MESSAGE
         except PermissionDenied:
@@ -90,12 +92,12 @@ class Subscription:
         """Release the slot."""
         self._cleanup.close()
 
-    async def _take_turn(self) -> bytes:
+    async def _take_turn(self, seconds: float) -> bytes:
         """Return the next frames, and advance the position only if all of them are returned."""
         position, tick = self._position, self._feed.tick_count
         frames: list[bytes] = []
         event: Event | None = None
-        deadline = time.perf_counter() + TURN_SECONDS
+        started_at = time.perf_counter()
         is_allowed: Callable[[Event], bool] | None = None
         try:
             if tick != self._checked_tick:
@@ -108,8 +110,9 @@ class Subscription:
                     if is_allowed(event):
                         frames.append(self._get_frame(cached))
                 position = event.id
-                if time.perf_counter() >= deadline:
+                if time.perf_counter() - started_at >= seconds:
                     break
+            self._previous_turn_seconds = time.perf_counter() - started_at
         except PolicyNotCompiled:
             if not frames:
                 await self._access.compile_policies(event)

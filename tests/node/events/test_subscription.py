@@ -154,7 +154,7 @@ async def test_subscriber_resumes_after_an_event_or_a_ping(node, monkeypatch):
     async with node.subscribe("root", filter="data_path contains app") as subscriber:
         for name in ("noise", "app1"):
             await node.put(name)
-            await wait_until(lambda: node.log.get_position() in node.core.components.event_feed._waiters.values())
+            await wait_until(node.is_subscriber_idle)
         ping = await subscriber.websocket.receive()
         first = await subscriber.receive()
     await node.put("app2")

@@ -41,8 +41,9 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     if not (position := position or feed.log.get_position()):
         raise Unavailable("the recording of events was stopped during this request; retry")
     access = TokenEventAccess(components.descendants, request)
-    reserve = partial(components.watchers.reserve_subscription, request.auth.key, components.namespace.tenant)
-    subscription = Subscription(feed, position, selector, access, reserve, is_json=request.get("json"))
+    tenant = components.namespace.tenant
+    reserve = partial(components.watchers.reserve_subscription, request.auth.key, tenant)
+    subscription = Subscription(feed, position, selector, access, reserve, tenant=tenant, is_json=request.get("json"))
     return Response(stream=Stream(subscription, WEBSOCKET), headers={**headers, POSITION_HEADER: position})
 
 

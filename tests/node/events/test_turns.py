@@ -1,0 +1,44 @@
+"""Turns keep up with a busy node, and one tenant's subscriptions do not hold up another's."""
+
+import asyncio
+
+import pytest
+
+from strongroom_node.events.turns import SLICE_SECONDS_MAX, SLICE_SECONDS_MIN, TurnQueue, TurnRequest
+
+
+def add_requests(queue, count, tenant="", previous_turn_seconds=0.0):
+    futures = [asyncio.get_running_loop().create_future() for _ in range(count)]
+    for future in futures:
+        queue.add(TurnRequest(future, "", tenant, previous_turn_seconds))
+    return futures
+
+
+def list_granted_seconds(futures):
+    return [future.result() for future in futures if future.done()]
+
+
+@pytest.mark.parametrize("count", [1, 3, 1000])
+@pytest.mark.parametrize(("iteration", "expected"), [(0, SLICE_SECONDS_MIN), (0.015, 0.005), (9, SLICE_SECONDS_MAX)])
+async def test_turns_share_a_slice_that_grows_with_the_iteration(count, iteration, expected):
+    queue = TurnQueue()
+    futures = add_requests(queue, count)
+    queue.grant_slice(iteration)
+    assert sum(list_granted_seconds(futures)) == pytest.approx(expected)
+
+
+async def test_tenant_with_many_slow_subscriptions_gets_one_turn_before_the_next_tenant():
+    queue = TurnQueue()
+    slow, others = add_requests(queue, 1000, "a", previous_turn_seconds=0.004), add_requests(queue, 8, "b")
+    queue.grant_slice(0)
+    queue.grant_slice(0)
+    assert (len(list_granted_seconds(slow)), len(list_granted_seconds(others)), len(queue)) == (1, 8, 999)
+
+
+async def test_cancelled_requests_use_no_turn():
+    queue = TurnQueue()
+    *cancelled, last = add_requests(queue, 100)
+    for future in cancelled:
+        future.cancel()
+    queue.grant_slice(0)
+    assert (last.done(), len(queue)) == (True, 0)
