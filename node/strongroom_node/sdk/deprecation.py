@@ -126,7 +126,8 @@ def renamed_parameters(**successors: str) -> Callable[[F], F]:
 
         signature = inspect.signature(function)
         aliases = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None) for name in successors]
-        vars(call)["__signature__"] = signature.replace(parameters=[*signature.parameters.values(), *aliases])
+        parameters = sorted([*signature.parameters.values(), *aliases], key=lambda parameter: parameter.kind)
+        vars(call)["__signature__"] = signature.replace(parameters=parameters)
         return cast(F, call)
 
     return decorate

@@ -47,6 +47,9 @@ class Field:
 
     The others are hints for the web UI. `of` names the list whose entries are valid values: `keys` in the same mount,
     or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded text.
+    `label` replaces the label that is derived from the name. `options` are the values of a select, where `choices`
+    would make generated clients reject other valid spellings. `syntax` is `sql`, `hcl`, `json`, or `file` for text
+    that usually comes from a file, such as PEM.
     """
 
     description: str = ""
@@ -62,6 +65,9 @@ class Field:
     common: bool = False
     base64: bool = False
     ignores_null: bool = False
+    label: str = ""
+    options: tuple[str, ...] = ()
+    syntax: str = ""
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False

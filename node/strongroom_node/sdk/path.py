@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Any
+from typing import Any, TypedDict
 
 from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
@@ -157,6 +157,25 @@ class Path:
     """Replaces `exists` for a check that must be awaited."""
     on_help: Callable[[Any, Request], Awaitable[Response]] | None = None
     """Replaces the help that is generated from the declarations."""
+    title: str = ""
+    """The path's title in the web UI: a noun for a record or a list, an imperative for an action.
+
+    Without it, an action has its `help`, and any other path the words of its pattern."""
+    button: str = ""
+    """The label of the button that runs an action; by default the first word of the title."""
+    topics: Mapping[str, str] | None = None
+    """The sections of a long form: each title, with the glob patterns of its fields, separated by spaces."""
+    columns: tuple[str, ...] = ()
+    """The fields of an item that its list shows; by default its first common fields."""
+    offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...] = ()
+    """Alternative conditions for offering an action on an item; on the item's own path, for offering its deletion.
+
+    Each maps fields of the item, or with `token.` of the caller's token, to whether they are set or to their
+    values."""
+    unlisted: bool = False
+    """Whether the web UI links to the path nowhere, because it repeats another path or is meant for programs."""
+    shown_once: bool = False
+    """Whether the secret fields of the response cannot be read again. A response with a lease needs no declaration."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -241,6 +260,18 @@ class Path:
             offset = match.end()
         parts.append(re.escape(self.pattern[offset:]))
         return re.compile("".join(parts), re.DOTALL)
+
+
+class Hints(TypedDict, total=False):
+    """The declarations of a `Path` for the web UI, for functions that pass them on."""
+
+    title: str
+    button: str
+    topics: Mapping[str, str]
+    columns: tuple[str, ...]
+    offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]
+    unlisted: bool
+    shown_once: bool
 
 
 class PathTable:

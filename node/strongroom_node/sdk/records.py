@@ -38,7 +38,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from operator import attrgetter
 from types import UnionType
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar, Unpack
 
 import msgspec
 
@@ -47,7 +47,7 @@ from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields,
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
-from strongroom_node.sdk.path import Handler, Path
+from strongroom_node.sdk.path import Handler, Hints, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
@@ -209,6 +209,7 @@ class Records(Generic[T]):
         setting: bool = True,
         watchable: bool = False,
         works_on_hold: bool | None = None,
+        **hints: Unpack[Hints],
     ) -> tuple[Path, ...]:
         """Return the path that lists the names, and the path that reads, writes and deletes a record.
 
@@ -218,6 +219,7 @@ class Records(Generic[T]):
         are as in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths
         to `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
         `works_on_hold` is as in `Path`, and is True by default unless the engine has its own `write` or `delete`.
+        `hints` go to the record's path.
         """
         has_names = self.prefix.endswith("/")
         update = write if decide is None else partial(self._write, decide)
@@ -238,6 +240,7 @@ class Records(Generic[T]):
             record=self.locate if watchable else None,
             works_on_hold=works_on_hold,
             help=help,
+            **hints,
         )
         if not has_names:
             return (record_path,)

@@ -24,10 +24,10 @@ TOKEN_FIELDS: Final[dict[str, Field]] = {
     "token_no_default_policy": Bool("Do not attach the default policy to the token."),
     "token_num_uses": Int("Maximum number of uses of the token; 0 means unlimited."),
     "token_period": Duration("Period of a periodic token: each renewal resets its TTL to this value."),
-    "token_policies": StringList("Names of the token's policies.", of="/sys/policies/acl"),
+    "token_policies": StringList("Names of the token's policies.", of="/sys/policies/acl", common=True),
     "token_strictly_bind_ip": Bool("Bind the token to the address that logged in."),
     "token_ttl": Duration("Initial TTL of the token."),
-    "token_type": Text("service, batch or default.", ignores_null=True),
+    "token_type": Text("service, batch or default.", ignores_null=True, options=("default", "service", "batch")),
 }
 
 REPLACED_FIELDS: Final[dict[str, Field]] = {

@@ -95,7 +95,7 @@ _GCP: Final = DestinationType(
     module="strongroom_node.sync.gcp",
     fields={
         "credentials": Text(
-            "A service account's JSON key file. Default: the node's identity.", secret=True, common=True
+            "A service account's JSON key file. Default: the node's identity.", secret=True, common=True, syntax="file"
         ),
         "project_id": Text("Project of the secrets. Default: the key file's project.", common=True, max_length=128),
         "replication_locations": StringList("Locations that store the secrets. Default: automatic.", max_items=64),

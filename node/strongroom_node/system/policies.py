@@ -158,7 +158,7 @@ PATHS = allow_in_namespaces(
         "policies/password/{name}",
         fields={
             **_NAME,
-            "policy": Text("The password policy, in HCL."),
+            "policy": Text("The password policy, in HCL.", syntax="hcl"),
             "entropy_source": Text(f"Stored, but without effect: {_KERNEL_ONLY}", max_length=64),
         },
         read=read_password_policy,
@@ -166,11 +166,13 @@ PATHS = allow_in_namespaces(
         delete=delete_password_policy,
         setting=True,
         help="Read, write or delete a password policy.",
+        title="Password policy",
     ),
     Path(
         "policies/password/{name}/generate",
         fields=_NAME,
         read=generate_password,
         help="Generate a password.",
+        title="Generate a password",
     ),
 )

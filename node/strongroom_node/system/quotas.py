@@ -131,6 +131,7 @@ PATHS = (
         update=write_config,
         setting=True,
         help="Settings of all quotas.",
+        title="Quota settings",
     ),
     Path("quotas/rate-limit", list=list_quotas, help="List the rate limits."),
     Path(
@@ -152,5 +153,7 @@ PATHS = (
         delete=delete_quota,
         setting=True,
         help="Read, write or delete a rate limit.",
+        title="Rate limit",
+        columns=("path", "rate", "interval"),
     ),
 )

@@ -76,6 +76,8 @@ PATHS: Final = allow_in_namespaces(
         namespace_from=NamespaceFrom.CALLER,
         takes_wrapping_token=True,
         help="Return the wrapped response and revoke the wrapping token.",
+        title="Unwrap a response",
+        shown_once=True,
     ),
     Path(
         "wrapping/rewrap",
@@ -84,6 +86,8 @@ PATHS: Final = allow_in_namespaces(
         namespace_from=NamespaceFrom.CALLER,
         takes_wrapping_token=True,
         help="Move a wrapped response to a new wrapping token.",
+        title="Rewrap a response",
+        shown_once=True,
     ),
     Path(
         "wrapping/lookup",

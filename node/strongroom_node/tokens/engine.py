@@ -275,11 +275,11 @@ async def expire_vault_keys(engine: TokenEngine) -> float:
 
 _CREATE: Final[dict[str, Field]] = {
     "id": Text("The token's own text; needs root or sudo."),
-    "policies": StringList("Policies of the token; defaults to the caller's."),
+    "policies": StringList("Policies of the token; defaults to the caller's.", of="/sys/policies/acl", common=True),
     "meta": KeyValue("Metadata that goes to the audit log."),
-    "display_name": Text("A name for the token."),
-    "type": Text("service or batch"),
-    "ttl": DurationText("Initial TTL of the token."),
+    "display_name": Text("A name for the token.", common=True),
+    "type": Text("service or batch", options=("service", "batch")),
+    "ttl": DurationText("Initial TTL of the token.", common=True),
     "lease": DurationText("Use ttl.", deprecated=True),
     "explicit_max_ttl": DurationText("Maximum lifetime, regardless of renewals."),
     "period": DurationText("Renewal period of a periodic token; requires root or sudo."),
@@ -294,8 +294,8 @@ _ACCESSOR: Final[dict[str, Field]] = {"accessor": Text("The token's accessor.")}
 _INCREMENT: Final[dict[str, Field]] = {"increment": Duration("Requested TTL in seconds, counted from now.")}
 
 PATHS: Final = (
-    Path("create", fields=_CREATE, update=create_child, help="Create a token."),
-    Path("create-orphan", fields=_CREATE, update=create_orphan, help="Create an orphan token."),
+    Path("create", fields=_CREATE, update=create_child, help="Create a token.", shown_once=True),
+    Path("create-orphan", fields=_CREATE, update=create_orphan, help="Create an orphan token.", shown_once=True),
     Path(
         "create/{role_name}",
         fields={"role_name": Text("Name of the role"), **_CREATE},
@@ -311,6 +311,7 @@ PATHS: Final = (
         response_fields=TOKEN_DETAILS,
         namespace_from=NamespaceFrom.TOKEN_OR_CALLER,
         help="Show a token's properties.",
+        title="Look up a token",
     ),
     Path(
         "lookup-self",
@@ -321,6 +322,7 @@ PATHS: Final = (
         response_fields=TOKEN_DETAILS,
         namespace_from=NamespaceFrom.CALLER,
         help="Show the caller's properties.",
+        title="Look up your token",
     ),
     Path(
         "lookup-accessor",
@@ -329,6 +331,7 @@ PATHS: Final = (
         where=Where.ANY,
         response_fields=TOKEN_DETAILS,
         help="Show a token's properties by accessor.",
+        title="Look up by accessor",
     ),
     Path(
         "accessors",
@@ -350,6 +353,8 @@ PATHS: Final = (
         update=renew_self,
         namespace_from=NamespaceFrom.CALLER,
         help="Renew the caller's token.",
+        title="Renew your token",
+        offered_if=({"token.renewable": True},),
     ),
     Path("renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew by accessor."),
     Path(
@@ -359,6 +364,7 @@ PATHS: Final = (
         namespace_from=NamespaceFrom.TOKEN,
         frees_storage=True,
         help="Revoke a token and its children.",
+        title="Revoke a token",
     ),
     Path(
         "revoke-self",
@@ -366,6 +372,7 @@ PATHS: Final = (
         namespace_from=NamespaceFrom.CALLER,
         frees_storage=True,
         help="Revoke the caller's token and its children.",
+        title="Revoke your token",
     ),
     Path("revoke-accessor", fields=_ACCESSOR, update=revoke_accessor, frees_storage=True, help="Revoke by accessor."),
     Path(
@@ -375,8 +382,9 @@ PATHS: Final = (
         namespace_from=NamespaceFrom.TOKEN,
         frees_storage=True,
         help="Revoke a token, sparing its children.",
+        title="Revoke a token, but not its children",
     ),
-    Path("tidy", update=tidy_tokens, help="Clean up after errors of the past."),
+    Path("tidy", update=tidy_tokens, help="Clean up after errors of the past.", title="Tidy the token store"),
     *ROLE_PATHS,
 )
 

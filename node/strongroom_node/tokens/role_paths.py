@@ -35,4 +35,5 @@ ROLE_PATHS: Final = ROLES.paths(
     has_create=True,
     help="Read, write or delete a role.",
     list_help="List the roles.",
+    columns=("allowed_policies", "token_type", "orphan"),
 )

@@ -67,16 +67,21 @@ ROLES: Final = Records("role/", TokenRole, field="role_name", key=str, view=attr
 
 FIELDS: Final[dict[str, Field]] = {
     "role_name": Text("Name of the role"),
-    "allowed_policies": StringList("Policies that tokens may have; others are rejected."),
+    "allowed_policies": StringList(
+        "Policies that tokens may have; others are rejected.", of="/sys/policies/acl", common=True
+    ),
     "allowed_policies_glob": StringList("As allowed_policies, with * standing for any characters."),
-    "disallowed_policies": StringList("Policies that tokens may not have."),
+    "disallowed_policies": StringList("Policies that tokens may not have.", of="/sys/policies/acl"),
     "disallowed_policies_glob": StringList("As disallowed_policies, with * standing for any characters."),
     "allowed_entity_aliases": StringList("Entity aliases that may be requested; * matches any characters."),
     "orphan": Bool("Whether tokens are orphans."),
     "renewable": Bool("Whether tokens may be renewed.", default=True),
     "path_suffix": Text("Added to the path of tokens, so that they can be revoked by prefix."),
     "token_type": Text(
-        "service, batch, default-service or default-batch", default="default-service", ignores_null=True
+        "service, batch, default-service or default-batch",
+        default="default-service",
+        ignores_null=True,
+        options=("default-service", "default-batch", "service", "batch"),
     ),
     "token_period": Duration("Renewal period. If set, tokens are periodic and can be renewed indefinitely."),
     "token_explicit_max_ttl": Duration("Maximum lifetime of tokens, counted from their creation."),

@@ -122,6 +122,8 @@ PATHS = (
         has_create=True,
         help="Manage roles.",
         list_help="List roles.",
+        columns=("token_policies", "token_ttl", "secret_id_ttl"),
+        topics={"Role ID and secret IDs": "role_id *secret_id*"},
     ),
     Path(
         "role/{role_name}/role-id",

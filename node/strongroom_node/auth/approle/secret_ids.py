@@ -227,6 +227,9 @@ PATHS = (
         list=list_accessors,
         response_fields=_NEW_SECRET_ID,
         help="Generate a secret ID, or list the accessors of existing ones.",
+        title="Generate a secret ID",
+        offered_if=({"bind_secret_id": True},),
+        shown_once=True,
     ),
     Path(
         "role/{role_name}/custom-secret-id",
@@ -234,6 +237,7 @@ PATHS = (
         update=register_custom,
         response_fields=_NEW_SECRET_ID,
         help="Register a custom secret ID.",
+        offered_if=({"bind_secret_id": True},),
     ),
     Path(
         "role/{role_name}/secret-id/lookup",

@@ -98,20 +98,26 @@ PATHS = (
         delete=CLIENT.delete,
         has_create=True,
         help="Configure the credentials and endpoints for AWS API calls.",
+        title="AWS API access",
     ),
     *IDENTITY.paths(
         "config/identity",
         fields={
             "iam_alias": Text(
-                "Source of the alias name for IAM logins: role_id, unique_id, canonical_arn or full_arn."
+                "Source of the alias name for IAM logins: role_id, unique_id, canonical_arn or full_arn.",
+                options=("role_id", "unique_id", "canonical_arn", "full_arn"),
             ),
-            "ec2_alias": Text("Source of the alias name for EC2 logins: role_id, instance_id or image_id."),
+            "ec2_alias": Text(
+                "Source of the alias name for EC2 logins: role_id, instance_id or image_id.",
+                options=("role_id", "instance_id", "image_id"),
+            ),
             "iam_metadata": StringList("Metadata fields for the tokens and aliases of IAM logins."),
             "ec2_metadata": StringList("Metadata fields for the tokens and aliases of EC2 logins."),
         },
         describe=msgspec.structs.asdict,
         decide=update_identity_config,
         help="Configure identity aliases and their metadata.",
+        title="Identity aliases",
     ),
     *ACCOUNTS.paths(
         "config/sts/{account_id}",
@@ -125,5 +131,6 @@ PATHS = (
         has_create=True,
         help="Manage the STS role for an AWS account.",
         list_help="List the accounts that have an STS role.",
+        title="STS role",
     ),
 )

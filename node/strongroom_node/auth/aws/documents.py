@@ -143,7 +143,7 @@ _LIST_PATH, _ITEM_PATH = CERTIFICATES.paths(
     "config/certificate/{cert_name}",
     fields={
         "cert_name": Text("Name of the certificate."),
-        "aws_public_cert": Text("AWS certificate in PEM, optionally base64-encoded.", required=True),
+        "aws_public_cert": Text("AWS certificate in PEM, optionally base64-encoded.", required=True, syntax="file"),
         "type": Text(
             "pkcs7 for PKCS #7 documents, or identity for documents with a separate signature.", default=PKCS7
         ),

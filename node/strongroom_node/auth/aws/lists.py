@@ -189,9 +189,13 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
     default_config = TidyConfig() if kind == INSTANCES else TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS)
     description, paths = "instances that logged in" if kind == INSTANCES else "denied role tags", []
+    title = "Identity access list" if kind == INSTANCES else "Role tag deny list"
     for name in (kind, _OLD_NAMES[kind]):
+        is_old_name = name != kind
         paths += [
-            Path(name, list=partial(_list_entries, kind), help=f"List {description}."),
+            Path(
+                name, list=partial(_list_entries, kind), help=f"List {description}.", title=title, unlisted=is_old_name
+            ),
             Path(
                 f"{name}/{{name+}}",
                 fields={
@@ -203,6 +207,7 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
                 update=None if update is None else partial(_write_entry, kind, update),
                 delete=partial(_delete_entry, kind),
                 help=f"Manage {description}.",
+                title="Instance" if kind == INSTANCES else "Denied role tag",
             ),
             *TIDY[kind].paths(
                 f"config/tidy/{name}",
@@ -214,12 +219,16 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
                 decide=lambda before, request: apply_request_fields(before or default_config, request),
                 delete=TIDY[kind].delete,
                 help="Configure the periodic deletion of expired entries.",
+                title=f"Tidying of the {title.lower()}",
+                unlisted=is_old_name,
             ),
             Path(
                 f"tidy/{name}",
                 fields={"safety_buffer": buffer},
                 update=partial(_tidy_now, kind),
                 help="Delete expired entries now.",
+                title=f"Tidy the {title.lower()}",
+                unlisted=is_old_name,
             ),
         ]
     return tuple(paths)

@@ -152,9 +152,9 @@ PATHS = (
         "role/{role}",
         fields={
             "role": Name("Name of the role."),
-            "auth_type": Text("iam or ec2; it cannot be changed.", default=IAM),
+            "auth_type": Text("iam or ec2; it cannot be changed.", default=IAM, options=("iam", "ec2"), common=True),
             "bound_iam_principal_arn": StringList(
-                "ARNs of users and roles that may log in; a trailing * is a wildcard."
+                "ARNs of users and roles that may log in; a trailing * is a wildcard.", common=True
             ),
             "resolve_aws_unique_ids": Bool(
                 "Bind principals by their AWS unique IDs instead of their names.", default=True
@@ -179,5 +179,7 @@ PATHS = (
         has_create=True,
         help="Manage roles, which map principals or instances to policies.",
         list_help="List roles.",
+        columns=("auth_type", "token_policies"),
+        topics={"Constraints": "bound_*", "EC2 instances": "inferred_* *_instance_migration disallow_* role_tag"},
     ),
 )

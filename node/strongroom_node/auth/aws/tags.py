@@ -130,7 +130,9 @@ PATHS = (
         "role/{role}/tag",
         fields={
             "role": Name("Name of the role."),
-            "policies": StringList("Subset of the role's policies to grant. Default: all of them."),
+            "policies": StringList(
+                "Subset of the role's policies to grant. Default: all of them.", of="/sys/policies/acl"
+            ),
             "max_ttl": Duration("Maximum TTL of tokens issued with the tag."),
             "instance_id": Text("ID of the only instance that may use the tag."),
             "allow_instance_migration": Bool(
@@ -140,6 +142,8 @@ PATHS = (
         },
         update=create_tag,
         help="Create a role tag, which restricts what an instance gets from its role.",
+        title="Create a role tag",
+        offered_if=({"role_tag": True},),
     ),
     *declare_list_paths(TAGS, deny_tag),
 )

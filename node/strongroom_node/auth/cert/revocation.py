@@ -190,11 +190,12 @@ PATHS = CRLS.paths(
     "crls/{name}",
     fields={
         "name": Name("Name of the CRL."),
-        "crl": Text("The CRL, in PEM.", max_length=CRL_BYTES_MAX),
+        "crl": Text("The CRL, in PEM.", max_length=CRL_BYTES_MAX, syntax="file"),
         "url": Text("URL from which the CRL is fetched, now and periodically."),
     },
     read=read,
     write=write,
     help="Manage the CRLs that logins are checked against.",
     list_help="List CRLs.",
+    title="CRL",
 )

@@ -18,7 +18,7 @@ CERTIFICATES_MAX: Final = 64
 """Limit per role. Every login searches these certificates."""
 
 _FIELDS: Final[dict[str, Field]] = {
-    "certificate": Text("Trusted CA certificates, or a single client certificate, in PEM."),
+    "certificate": Text("Trusted CA certificates, or a single client certificate, in PEM.", common=True, syntax="file"),
     "display_name": Text("Display name of tokens. Default: the role's name."),
     "allowed_names": StringList("Patterns for the common name, DNS SANs or email SANs; at least one must match."),
     "allowed_common_names": StringList("Patterns for the common name."),
@@ -33,7 +33,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "ocsp_fail_open": Bool("Allow logins while no OCSP server responds."),
     "ocsp_query_all_servers": Bool("Query all OCSP servers, and require that they agree."),
     "ocsp_servers_override": StringList("URLs of OCSP servers to use instead of those in the certificate."),
-    "ocsp_ca_certificates": Text("Additional certificates that may sign OCSP responses, in PEM."),
+    "ocsp_ca_certificates": Text("Additional certificates that may sign OCSP responses, in PEM.", syntax="file"),
     "ocsp_max_retries": Int("How often a failed OCSP request is retried, within 5 seconds for each server."),
     "ocsp_this_update_max_age": Duration("Reject an OCSP response whose thisUpdate is older than this; 0 for any age."),
     "lease": Duration("Use token_ttl.", deprecated=True),
@@ -85,4 +85,6 @@ PATHS = ROLES.paths(
     decide=update_role,
     help="Manage roles, which define the certificates that may log in.",
     list_help="List roles.",
+    title="Trusted certificate",
+    topics={"Constraints": "allowed_* required_*", "OCSP": "ocsp_*"},
 )

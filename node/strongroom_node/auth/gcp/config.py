@@ -94,8 +94,12 @@ PATHS = CONFIG.paths(
     "config",
     fields={
         **CREDENTIAL_FIELDS,
-        "iam_alias": Text("Source of the alias name for iam roles: role_id or unique_id."),
-        "gce_alias": Text("Source of the alias name for gce roles: role_id or instance_id."),
+        "iam_alias": Text(
+            "Source of the alias name for iam roles: role_id or unique_id.", options=("role_id", "unique_id")
+        ),
+        "gce_alias": Text(
+            "Source of the alias name for gce roles: role_id or instance_id.", options=("role_id", "instance_id")
+        ),
         "iam_metadata": StringList("Metadata fields for the tokens and aliases of iam roles."),
         "gce_metadata": StringList("Metadata fields for the tokens and aliases of gce roles."),
         "custom_endpoint": KeyValue("URLs that replace Google's endpoints, by service: api, iam, crm or compute."),

@@ -166,7 +166,9 @@ def _describe_role(role: Role) -> dict[str, Any]:
 _NAME: Final = Name("Name of the role.")
 _FIELDS: Final[dict[str, Field]] = {
     "name": _NAME,
-    "type": Text("iam for service accounts, or gce for instances. It cannot be changed.", common=True),
+    "type": Text(
+        "iam for service accounts, or gce for instances. It cannot be changed.", common=True, options=("iam", "gce")
+    ),
     "bound_service_accounts": StringList('Emails or IDs of the accounts that may log in; "*" for all.', common=True),
     "bound_projects": StringList("Projects whose accounts or instances may log in.", common=True),
     "add_group_aliases": Bool("Add group aliases for the caller's project, folders and organization."),
@@ -202,6 +204,9 @@ PATHS = (
         },
         update=partial(_write_role, _edit_accounts),
         help="Add or remove the service accounts of an iam role.",
+        title="Change the service accounts",
+        button="Save",
+        offered_if=({"type": ("iam",)},),
     ),
     Path(
         "role/{name}/labels",
@@ -212,5 +217,8 @@ PATHS = (
         },
         update=partial(_write_role, _edit_labels),
         help="Add or remove the labels of a gce role.",
+        title="Change the labels",
+        button="Save",
+        offered_if=({"type": ("gce",)},),
     ),
 )

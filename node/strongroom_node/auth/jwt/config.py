@@ -153,8 +153,8 @@ _INTERNAL_JWKS_HINT: Final = (
 
 _FIELDS: Final[dict[str, Field]] = {
     "bound_issuer": Text("The iss claim that tokens must have."),
-    "default_role": Text("Role to use if a login specifies none."),
-    "jwks_ca_pem": Text("CA certificates for jwks_url, in PEM. Default: the system's."),
+    "default_role": Text("Role to use if a login specifies none.", common=True, of="role"),
+    "jwks_ca_pem": Text("CA certificates for jwks_url, in PEM. Default: the system's.", syntax="file"),
     "jwks_pairs": _JWKSPairs("Several key sets, each with jwks_url and jwks_ca_pem.", max_items=JWKS_PAIRS_MAX),
     "jwks_url": Text("URL of the JWKS with the signing keys."),
     "jwt_supported_algs": StringList(
@@ -162,11 +162,13 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "jwt_validation_pubkeys": StringList("Public keys that verify signatures, in PEM."),
     "namespace_in_state": Bool("Accepted for compatibility; it has no effect."),
-    "oidc_client_id": Text("OAuth client ID."),
-    "oidc_client_secret": Text("OAuth client secret.", secret=True),
-    "oidc_discovery_ca_pem": Text("CA certificates for oidc_discovery_url, in PEM. Default: the system's."),
-    "oidc_discovery_url": Text("The provider's issuer URL, without /.well-known."),
-    "oidc_response_mode": Text("OAuth response mode: query or form_post."),
+    "oidc_client_id": Text("OAuth client ID.", common=True),
+    "oidc_client_secret": Text("OAuth client secret.", secret=True, common=True),
+    "oidc_discovery_ca_pem": Text(
+        "CA certificates for oidc_discovery_url, in PEM. Default: the system's.", syntax="file"
+    ),
+    "oidc_discovery_url": Text("The provider's issuer URL, without /.well-known.", common=True),
+    "oidc_response_mode": Text("OAuth response mode: query or form_post.", options=("query", "form_post")),
     "oidc_response_types": StringList("OAuth response types: code, id_token or both."),
     "provider_config": Map("Settings of one provider: provider is azure, gsuite, ibmisam or secureauth."),
     "unsupported_critical_cert_extensions": Ignored("OpenSSL rejects a certificate with an unknown critical extension"),
@@ -179,4 +181,5 @@ PATHS = CONFIG.paths(
     write=write,
     response_fields={"unsupported_critical_cert_extensions": StringList("Always empty.")},
     help="Configure the source of signing keys and the OIDC client.",
+    topics={"OIDC": "oidc_* provider_config namespace_in_state", "Signing keys": "jwks_* jwt_*"},
 )

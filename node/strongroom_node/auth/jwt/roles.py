@@ -24,12 +24,17 @@ _FORMAT: Final = 4
 
 _LEEWAY: Final = "Seconds for which a token is valid {}; 0 for 150, negative for none."
 _FIELDS: Final[dict[str, Field]] = {
-    "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port."),
-    "bound_audiences": StringList("Allowed values of the aud claim; at least one must match."),
+    "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port.", common=True),
+    "bound_audiences": StringList("Allowed values of the aud claim; at least one must match.", common=True),
     "bound_claims": Map("Claims, by name or JSON pointer, and the value or list of values that each must have."),
-    "bound_claims_type": Text("string, or glob to treat * in the values as a wildcard.", default="string"),
+    "bound_claims_type": Text(
+        "string, or glob to treat * in the values as a wildcard.", default="string", options=("string", "glob")
+    ),
     "bound_subject": Text("Required value of the sub claim."),
-    "callback_mode": Text("client, direct or device. A write that omits this field resets it to client."),
+    "callback_mode": Text(
+        "client, direct or device. A write that omits this field resets it to client.",
+        options=("client", "direct", "device"),
+    ),
     "claim_mappings": KeyValue("Map from claims to the metadata keys that they are copied to."),
     "clock_skew_leeway": SignedDuration("Allowed clock skew; 0 for 60 seconds, negative for none."),
     "expiration_leeway": SignedDuration(_LEEWAY.format("after its start if it has no exp claim")),
@@ -39,7 +44,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "oidc_disable_confirmation": Bool("Skip the confirmation page of the direct mode. Reset if a write omits it."),
     "oidc_scopes": StringList("Scopes to request in addition to openid."),
     "poll_interval": Int("Seconds between the polls of a direct or device login; 0 for the provider's, or 5."),
-    "user_claim": Text("The claim that identifies the user."),
+    "user_claim": Text("The claim that identifies the user.", common=True),
     "user_claim_json_pointer": Bool("Whether user_claim is a JSON pointer."),
     "verbose_oidc_logging": Bool("Log the names of received claims at debug level."),
 }
@@ -123,7 +128,9 @@ PATHS = ROLES.paths(
     "role/{name}",
     fields={
         "name": Name("Name of the role; not case-sensitive."),
-        "role_type": Text("jwt or oidc. A write that omits this field resets it to oidc."),
+        "role_type": Text(
+            "jwt or oidc. A write that omits this field resets it to oidc.", options=("oidc", "jwt"), common=True
+        ),
         **_FIELDS,
         **TOKEN_FIELDS,
         **REPLACED_FIELDS,
@@ -133,4 +140,10 @@ PATHS = ROLES.paths(
     has_create=True,
     help="Manage roles.",
     list_help="List roles.",
+    columns=("role_type", "user_claim", "token_policies"),
+    topics={
+        "Claims": "bound_* *claim*",
+        "Clock skew": "*_leeway",
+        "OIDC": "*oidc* callback_mode poll_interval max_age",
+    },
 )

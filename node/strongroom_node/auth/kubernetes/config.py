@@ -56,7 +56,9 @@ PATHS = CONFIG.paths(
     "config",
     fields={
         "kubernetes_host": Text("Host, host:port or URL of the cluster's API.", required=True),
-        "kubernetes_ca_cert": Text("CA certificates of the API, in PEM. Default: the pod's CA, else the system's."),
+        "kubernetes_ca_cert": Text(
+            "CA certificates of the API, in PEM. Default: the pod's CA, else the system's.", common=True, syntax="file"
+        ),
         "token_reviewer_jwt": Text(
             "Token for the TokenReview API. Default: the pod's own, else the token of the login.", secret=True
         ),

@@ -70,14 +70,18 @@ PATHS = ROLES.paths(
     "role/{name}",
     fields={
         "name": Name("Name of the role."),
-        "bound_service_account_names": StringList('Service accounts that may log in; "*" for all.'),
-        "bound_service_account_namespaces": StringList('Namespaces whose accounts may log in; "*" for all.'),
+        "bound_service_account_names": StringList('Service accounts that may log in; "*" for all.', common=True),
+        "bound_service_account_namespaces": StringList(
+            'Namespaces whose accounts may log in; "*" for all.', common=True
+        ),
         "bound_service_account_namespace_selector": Text(
             "Label selector in JSON or YAML for additional namespaces whose accounts may log in."
         ),
-        "audience": Text("Audience that tokens must have."),
+        "audience": Text("Audience that tokens must have.", common=True),
         "alias_name_source": Text(
-            f"Source of the alias name: {UID}, or {NAME} for the namespace and name.", default=UID
+            f"Source of the alias name: {UID}, or {NAME} for the namespace and name.",
+            default=UID,
+            options=("serviceaccount_uid", "serviceaccount_name"),
         ),
         **TOKEN_FIELDS,
         **REPLACED_FIELDS,

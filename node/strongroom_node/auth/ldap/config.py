@@ -16,9 +16,12 @@ from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
 _METHOD_FIELDS: Final[dict[str, Field]] = {
-    "password_policy": Text("Password policy for `config/rotate-root`."),
+    "password_policy": Text("Password policy for `config/rotate-root`.", of="/sys/policies/password"),
     "rotation_url": Text("Server on which `config/rotate-root` changes the password; `url` by default."),
-    "schema": Text("How `config/rotate-root` changes the password: openldap, or ad for Active Directory."),
+    "schema": Text(
+        "How `config/rotate-root` changes the password: openldap, or ad for Active Directory.",
+        options=("openldap", "ad", "racf"),
+    ),
     "enable_samaccountname_login": Bool("Match sAMAccountName when `upndomain` is set. This is always done."),
 }
 
@@ -63,4 +66,5 @@ PATHS = CONFIG.paths(
     write=write,
     response_fields=SCHEDULED_ROTATION_FIELDS,
     help="Configure the LDAP connection and the token parameters.",
+    topics={"Finding users": "user* discoverdn upndomain enable_sam* case_*", "Finding groups": "*group*"},
 )

@@ -54,7 +54,7 @@ def _declare_mapping_paths(
     return list_path, replace(item_path, **normalizing_handlers)
 
 
-_POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies granted at login.")}
+_POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies granted at login.", of="/sys/policies/acl")}
 
 PATHS = (
     *_declare_mapping_paths(

@@ -100,5 +100,6 @@ PATHS = (
         update=rotate_root,
         works_on_hold=False,
         help="Rotate the password of binddn to a random one.",
+        title="Rotate the bind password",
     ),
 )

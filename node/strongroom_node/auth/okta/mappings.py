@@ -12,19 +12,24 @@ PATHS = (
         fields={
             "name": Text("Okta login of the user."),
             "groups": StringList("Groups of the user, in addition to those in Okta."),
-            "policies": StringList("Policies granted at login."),
+            "policies": StringList("Policies granted at login.", of="/sys/policies/acl"),
         },
         describe=msgspec.structs.asdict,
         decide=lambda _before, request: apply_request_fields(User(), request),
         help="Assign policies and groups to users.",
         list_help="List registered users.",
+        columns=("policies", "groups"),
     ),
     *GROUPS.paths(
         "groups/{name+}",
-        fields={"name": Name("Name of the group."), "policies": StringList("Policies granted to its members.")},
+        fields={
+            "name": Name("Name of the group."),
+            "policies": StringList("Policies granted to its members.", of="/sys/policies/acl"),
+        },
         describe=lambda policies: {"policies": list(policies)},
         decide=lambda _before, request: sanitize_policies(request.get("policies", [])),
         help="Assign policies to groups.",
         list_help="List registered groups.",
+        columns=("policies",),
     ),
 )

@@ -11,10 +11,12 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params, sanitize_policies
 
 _FIELDS: Final[dict[str, Field]] = {
-    "host": Text("Name or address of the server."),
+    "host": Text("Name or address of the server.", common=True),
     "port": Int("Port of the server.", default=1812),
-    "secret": Text("Secret shared with the RADIUS server.", secret=True),
-    "unregistered_user_policies": StringList("Policies for users who are not registered in this mount."),
+    "secret": Text("Secret shared with the RADIUS server.", secret=True, common=True),
+    "unregistered_user_policies": StringList(
+        "Policies for users who are not registered in this mount.", of="/sys/policies/acl"
+    ),
     "nas_port": Int("NAS-Port attribute of requests.", default=10),
     "nas_identifier": Text("NAS-Identifier attribute of requests."),
     "dial_timeout": Duration("Timeout for resolving the server's name.", default=10),

@@ -6,10 +6,14 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 
 PATHS = USERS.paths(
     "users/{name+}",
-    fields={"name": Name("Name of the user."), "policies": StringList("Policies granted at login.")},
+    fields={
+        "name": Name("Name of the user."),
+        "policies": StringList("Policies granted at login.", of="/sys/policies/acl"),
+    },
     describe=lambda policies: {"policies": list(policies)},
     decide=lambda _before, request: sanitize_policies(request.get("policies", [])),
     has_create=True,
     help="Register users to assign policies to them.",
     list_help="List registered users.",
+    columns=("policies",),
 )

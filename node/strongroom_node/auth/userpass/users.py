@@ -111,6 +111,7 @@ PATHS = (
         fields={**_USER_FIELD, **_PASSWORD_FIELDS},
         update=write_password,
         help="Set a user's password.",
+        title="Set the password",
     ),
     Path(
         "users/{username}/policies",
@@ -121,5 +122,6 @@ PATHS = (
         },
         update=write_policies,
         help="Set a user's policies.",
+        title="Set the policies",
     ),
 )

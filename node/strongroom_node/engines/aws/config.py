@@ -93,6 +93,7 @@ PATHS = (
         setting=False,  # the access key can be written only together with its secret key
         works_on_hold=True,
         help="Configure the root credentials.",
+        title="Root credentials",
     ),
     *LEASE.paths(
         "config/lease",

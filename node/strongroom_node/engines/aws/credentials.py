@@ -52,6 +52,8 @@ PATHS = tuple(
         },
         side_effects=True,
         help="Generate credentials for a role.",
+        unlisted=prefix == "sts",
+        title="Generate credentials",
     )
     for prefix in ("creds", "sts")
 )

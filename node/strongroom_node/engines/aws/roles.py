@@ -104,10 +104,14 @@ PATHS = ROLES.paths(
     "roles/{name}",
     fields={
         "name": Text("Name of the role."),
-        "credential_type": Text("iam_user, assumed_role, federation_token or session_token.", required=True),
+        "credential_type": Text(
+            "iam_user, assumed_role, federation_token or session_token.",
+            required=True,
+            options=("iam_user", "assumed_role", "federation_token", "session_token"),
+        ),
         "role_arns": StringList("AWS roles that may be assumed."),
         "policy_arns": StringList("Managed policies to attach to users, or to limit a session's permissions."),
-        "policy_document": Text("An inline policy in JSON.", max_length=POLICY_CHARACTERS_MAX),
+        "policy_document": Text("An inline policy in JSON.", max_length=POLICY_CHARACTERS_MAX, syntax="json"),
         "iam_groups": StringList("IAM groups that users are added to, or whose policies apply to a session."),
         "iam_tags": KeyValue("Tags of users."),
         "default_sts_ttl": Duration("Default TTL of STS credentials."),
@@ -124,4 +128,9 @@ PATHS = ROLES.paths(
     describe=msgspec.structs.asdict,
     help="Manage roles.",
     list_help="List roles.",
+    columns=("credential_type", "role_arns"),
+    topics={
+        "IAM users": "iam_* user_path permissions_boundary_arn",
+        "Sessions": "*_sts_ttl mfa_serial_number external_id session_tags",
+    },
 )

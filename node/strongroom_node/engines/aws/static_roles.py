@@ -234,6 +234,7 @@ PATHS = (
         describe=_describe,
         help="Manage static roles, whose access keys are rotated.",
         list_help="List static roles.",
+        columns=("username", "rotation_period"),
     ),
     Path(
         "static-creds/{name}",
@@ -244,5 +245,6 @@ PATHS = (
         },
         fields={"name": Text("Name of the static role.", of="static-roles")},
         help="Read the current key of a static role.",
+        title="Current credentials",
     ),
 )

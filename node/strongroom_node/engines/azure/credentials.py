@@ -167,5 +167,6 @@ PATHS = (
         },
         side_effects=True,
         help="Create a service principal, or a password of the role's application.",
+        title="Generate credentials",
     ),
 )

@@ -40,9 +40,10 @@ FIELDS: Final[dict[str, Field]] = {
         "JSON list of Azure roles, each with scope and role_name or role_id.",
         max_length=GRANTS_CHARACTERS_MAX,
         common=True,
+        syntax="json",
     ),
     "azure_groups": _JSONList(
-        "JSON list of groups, each with group_name or object_id.", max_length=GRANTS_CHARACTERS_MAX
+        "JSON list of groups, each with group_name or object_id.", max_length=GRANTS_CHARACTERS_MAX, syntax="json"
     ),
     "application_object_id": Text(
         "Object ID of an existing application, to which each lease adds a password.",

@@ -146,4 +146,5 @@ PATHS = ROLES.paths(
     works_on_hold=True,
     help="Manage roles, which define the Azure roles and groups of service principals, or name an application.",
     list_help="List roles.",
+    columns=("application_object_id", "ttl"),
 )

@@ -17,11 +17,11 @@ from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebFail
 
 FIELDS: Final = {
     "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),
-    "scheme": Text("http or https.", default="http", common=True),
+    "scheme": Text("http or https.", default="http", common=True, options=("http", "https")),
     "token": Text('Token with acl = "write". Without one, the engine bootstraps ACLs.', secret=True, common=True),
-    "ca_cert": Text("CA certificates that verify the agent, in PEM. Default: the system's."),
-    "client_cert": Text("Client certificate, in PEM."),
-    "client_key": Text("Private key of the client certificate, in PEM.", secret=True),
+    "ca_cert": Text("CA certificates that verify the agent, in PEM. Default: the system's.", syntax="file"),
+    "client_cert": Text("Client certificate, in PEM.", syntax="file"),
+    "client_key": Text("Private key of the client certificate, in PEM.", secret=True, syntax="file"),
 }
 
 
@@ -95,4 +95,5 @@ PATHS = ACCESS.paths(
     setting=False,  # a write replaces the certificates, which a read omits
     works_on_hold=True,
     help="Configure the connection to Consul.",
+    title="Connection",
 )

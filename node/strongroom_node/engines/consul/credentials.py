@@ -139,5 +139,6 @@ PATHS = (
         },
         side_effects=True,
         help="Create a Consul token, which is deleted when its lease expires.",
+        title="Generate a token",
     ),
 )

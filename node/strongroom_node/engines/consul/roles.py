@@ -115,7 +115,11 @@ PATHS = ROLES.paths(
         "partition": Text("Admin partition of generated tokens, in Consul Enterprise."),
         "ttl": Duration("Default lease TTL of tokens.", common=True),
         "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
-        "token_type": Text(f"client, or management for the policy {MANAGEMENT_POLICY}.", default="client"),
+        "token_type": Text(
+            f"client, or management for the policy {MANAGEMENT_POLICY}.",
+            default="client",
+            options=("client", "management"),
+        ),
         "policies": StringList("Former name of consul_policies."),
         "lease": Duration("Former name of ttl."),
         "policy": Unsupported("Consul 1.11 removed tokens with embedded rules; name a policy in consul_policies"),

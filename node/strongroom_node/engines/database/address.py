@@ -29,7 +29,7 @@ HOST_FIELDS: Final = {
     "port": Int("Port of a Redis server."),
     "tls": _TLSFlag("Whether to connect to Redis with TLS."),
     "insecure_tls": Bool("Whether to skip verification of a Redis server's certificate."),
-    "ca_cert": Text("CA certificates that verify a Redis server, in PEM. Default: the system's."),
+    "ca_cert": Text("CA certificates that verify a Redis server, in PEM. Default: the system's.", syntax="file"),
 }
 
 

@@ -43,20 +43,24 @@ from strongroom_storage.transaction import Transaction
 FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),
     "plugin_name": Text(
-        "Name of the database plugin, such as postgresql-database-plugin.", of="/sys/plugins/catalog/database"
+        "Name of the database plugin, such as postgresql-database-plugin.",
+        of="/sys/plugins/catalog/database",
+        common=True,
     ),
     "connection_url": Text("Connection URL, with the placeholders {{username}} and {{password}}.", common=True),
     "username": Text("Root user, which creates the other users.", common=True),
     "password": Text("Password of the root user.", secret=True, common=True),
     "allowed_roles": StringList("Roles that may use the connection; * is a wildcard. Default: none.", common=True),
     "verify_connection": Bool("Whether to verify the connection before storing it.", default=True),
-    "password_policy": Text("Password policy for generated passwords."),
+    "password_policy": Text("Password policy for generated passwords.", of="/sys/policies/password"),
     "username_template": Text("Template for generated usernames."),
-    "root_rotation_statements": StatementsField("Statements that rotate the root user's password."),
-    "tls_ca": Text("CA certificates that verify the database server, in PEM."),
-    "tls_certificate": Text("Client certificate, in PEM."),
-    "private_key": Text("Private key of the client certificate, in PEM.", secret=True),
-    "tls_certificate_key": Text("Client certificate and private key in one PEM, for MySQL or MongoDB.", secret=True),
+    "root_rotation_statements": StatementsField("Statements that rotate the root user's password.", syntax="sql"),
+    "tls_ca": Text("CA certificates that verify the database server, in PEM.", syntax="file"),
+    "tls_certificate": Text("Client certificate, in PEM.", syntax="file"),
+    "private_key": Text("Private key of the client certificate, in PEM.", secret=True, syntax="file"),
+    "tls_certificate_key": Text(
+        "Client certificate and private key in one PEM, for MySQL or MongoDB.", secret=True, syntax="file"
+    ),
     "tls_server_name": Text("Name to verify in a MySQL server's certificate. Default: its host."),
     "tls_skip_verify": Bool("Whether to skip verification of a MySQL server's certificate, even with tls_ca."),
     **HOST_FIELDS,
@@ -393,6 +397,13 @@ PATHS = (
         works_on_hold=True,
         help="Configure the connection to a database.",
         list_help="List connections.",
+        title="Connection",
+        columns=("plugin_name", "allowed_roles"),
+        topics={
+            "Users and passwords": "password_* username_template reassign_to end_sessions hide_root",
+            "Connection pool": "max_* host port verify_connection",
+            "Automatic rotation": "root_rotation_statements skip_static_*",
+        },
     ),
     Path(
         "reset/{name}",
@@ -400,11 +411,13 @@ PATHS = (
         fields={"name": Text("Name of the connection.", of="config")},
         works_on_hold=True,
         help="Reset a database connection.",
+        title="Reset the connection",
     ),
     Path(
         "reload/{plugin_name}",
         update=_reset_plugin_connections,
         works_on_hold=True,
         help="Reset all connections that use a plugin.",
+        title="Reload a plugin",
     ),
 )

@@ -322,5 +322,6 @@ PATHS = (
         },
         side_effects=True,
         help="Generate a database user, which is deleted when its lease expires.",
+        title="Generate credentials",
     ),
 )

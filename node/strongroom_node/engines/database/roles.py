@@ -32,14 +32,14 @@ STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_stat
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
-    "db_name": Text("Name of the connection.", of="config"),
+    "db_name": Text("Name of the connection.", of="config", label="Connection", common=True),
     "creation_statements": StatementsField(
-        "Statements that create a user, with {{name}}, {{password}} and {{expiration}}.", common=True
+        "Statements that create a user, with {{name}}, {{password}} and {{expiration}}.", common=True, syntax="sql"
     ),
-    "revocation_statements": StatementsField("Statements that revoke a user. Default: the plugin's."),
-    "renew_statements": StatementsField("Statements that extend a user's expiry. Default: the plugin's."),
+    "revocation_statements": StatementsField("Statements that revoke a user. Default: the plugin's.", syntax="sql"),
+    "renew_statements": StatementsField("Statements that extend a user's expiry. Default: the plugin's.", syntax="sql"),
     "rollback_statements": StatementsField(
-        "Statements that remove a partially created user, in databases without transactions."
+        "Statements that remove a partially created user, in databases without transactions.", syntax="sql"
     ),
     "default_ttl": Duration("Default lease TTL of users.", common=True),
     "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
@@ -161,4 +161,5 @@ PATHS = ROLES.paths(
     works_on_hold=True,
     help="Manage roles for dynamic credentials.",
     list_help="List roles.",
+    columns=("db_name", "default_ttl", "max_ttl"),
 )

@@ -82,6 +82,7 @@ PATHS = (
         update=_rotate_now,
         fields={"name": Text("Name of the connection.", of="config")},
         help="Rotate the password of a connection's root user.",
+        title="Rotate the root password",
     ),
     Path(
         "root-creds/{name}",
@@ -92,5 +93,7 @@ PATHS = (
         fields={"name": Text("Name of the connection.", of="config")},
         side_effects=True,
         help="Read the password of a connection's root user. It is rotated an hour later.",
+        title="Read the root password",
+        offered_if=({"hide_root": False},),
     ),
 )

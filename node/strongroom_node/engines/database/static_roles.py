@@ -37,7 +37,7 @@ from strongroom_node.sdk.tasks import TaskType
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
-    "db_name": Text("Name of the connection.", of="config"),
+    "db_name": Text("Name of the connection.", of="config", label="Connection", common=True),
     "username": Text("Existing user whose password is rotated.", common=True, ignores_null=True),
     "second_username": Text(
         "Second user. The two alternate, so credentials stay valid until the rotation after the next."
@@ -45,7 +45,7 @@ FIELDS: Final = {
     "rotation_period": Duration("Time between rotations.", common=True),
     "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
-    "rotation_statements": StatementsField("Statements that rotate the password. Default: the plugin's."),
+    "rotation_statements": StatementsField("Statements that rotate the password. Default: the plugin's.", syntax="sql"),
     "credential_type": Text("password, or with an external plugin rsa_private_key.", default="password"),
     "credential_config": KeyValue("Settings of the credential type, such as password_policy.", ignores_null=True),
     "skip_import_rotation": Bool("Whether to skip the initial rotation and start with `password`."),
@@ -276,6 +276,7 @@ PATHS = (
         works_on_hold=True,
         help="Manage static roles, whose passwords are rotated automatically.",
         list_help="List static roles.",
+        columns=("db_name", "username", "rotation_period"),
     ),
     Path(
         "static-creds/{name}",
@@ -291,11 +292,13 @@ PATHS = (
         },
         fields={"name": Text("Name of the static role.", of="static-roles")},
         help="Read the user of a static role, and its password.",
+        title="Current credentials",
     ),
     Path(
         "rotate-role/{name}",
         update=_rotate_now,
         fields={"name": Text("Name of the static role.", of="static-roles")},
         help="Rotate the password of a static role now.",
+        title="Rotate the password",
     ),
 )

@@ -82,6 +82,12 @@ PATHS = (
         list=_list,
         where=Where.ACTIVE,
         help="List database users that this mount created and that have no lease.",
+        title="Users without a lease",
     ),
-    Path("unleased/{connection}/{name+}", delete=_remove_unleased_user, help="Revoke a user that has no lease."),
+    Path(
+        "unleased/{connection}/{name+}",
+        delete=_remove_unleased_user,
+        help="Revoke a user that has no lease.",
+        title="Revoke a user",
+    ),
 )

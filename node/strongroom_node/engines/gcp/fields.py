@@ -32,7 +32,10 @@ MANAGED_FIELDS: Final[dict[str, Field]] = {
         common=True,
     ),
     "bindings": Text(
-        'IAM roles in HCL or JSON: resource "NAME" { roles = [...] }.', max_length=bindings.CHARACTERS_MAX, common=True
+        'IAM roles in HCL or JSON: resource "NAME" { roles = [...] }.',
+        max_length=bindings.CHARACTERS_MAX,
+        common=True,
+        syntax="hcl",
     ),
     "token_scopes": SCOPES_FIELD,
 }

@@ -197,6 +197,9 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
             "key_type": Text("Format of the key file."),
         },
         help="Create a service account key, which is deleted when its lease expires.",
+        title="Generate a key",
+        offered_if=({"secret_type": (ACCOUNT_KEY,)},),
+        unlisted=not pattern.startswith(prefix),
     )
 
 

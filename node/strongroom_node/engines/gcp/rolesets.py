@@ -109,6 +109,7 @@ PATHS = (
         update=_rotate_account,
         where=Where.ACTIVE,
         help="Replace the service account, which invalidates all of its keys and tokens.",
+        title="Rotate the service account",
     ),
     Path(
         "roleset/{name}/rotate-key",
@@ -116,5 +117,7 @@ PATHS = (
         update=partial(rotate_token_key, ROLESETS),
         where=Where.ACTIVE,
         help="Replace the key with which access tokens are requested.",
+        title="Rotate the key",
+        offered_if=({"secret_type": ("access_token",)},),
     ),
 )

@@ -67,5 +67,7 @@ PATHS = (
         update=partial(rotate_token_key, STATIC_ACCOUNTS),
         where=Where.ACTIVE,
         help="Replace the key with which access tokens are requested.",
+        title="Rotate the key",
+        offered_if=({"secret_type": ("access_token",)},),
     ),
 )

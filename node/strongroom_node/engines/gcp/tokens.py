@@ -33,6 +33,9 @@ def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
             "expires_at_seconds": UnixTime("Expiry of the token."),
         },
         help="Generate an OAuth access token.",
+        title="Generate an access token",
+        offered_if=() if prefix == "impersonated-account" else ({"secret_type": (ACCESS_TOKEN,)},),
+        unlisted=not pattern.startswith(prefix),
     )
 
 

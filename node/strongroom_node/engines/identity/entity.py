@@ -164,9 +164,11 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 _FIELDS: Final[dict[str, Field]] = {
     "external_id": Ignored("external identifiers are a feature of Vault Enterprise; use metadata."),
     "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
-    "name": Text("Name of the entity."),
+    "name": Text("Name of the entity.", common=True),
     "metadata": KeyValue("Metadata of the entity, also available to policy templates."),
-    "policies": StringList("Policies of the entity. Changes apply to its tokens immediately."),
+    "policies": StringList(
+        "Policies of the entity. Changes apply to its tokens immediately.", of="/sys/policies/acl", common=True
+    ),
     "disabled": Bool("Whether the entity is disabled, which rejects its tokens."),
 }
 _ID: Final[dict[str, Field]] = {"id": Text("ID of the entity.")}
@@ -178,14 +180,15 @@ PATHS = (
         update=write,
         response_fields=responses.ENTITY,
         help="Create or update an entity.",
+        title="Create an entity",
     ),
     Path(
         "entity/batch-delete",
-        fields={"entity_ids": StringList("IDs of the entities.")},
+        fields={"entity_ids": StringList("IDs of the entities.", of="/identity/entity/id", label="Entities")},
         update=delete_batch,
         help="Delete several entities.",
     ),
-    Path("entity/id", fields=PAGE_FIELDS, list=list_ids, help="List entities by ID."),
+    Path("entity/id", fields=PAGE_FIELDS, list=list_ids, help="List entities by ID.", title="Entities by ID"),
     Path("entity/name", fields=PAGE_FIELDS, list=list_names, help="List entities by name."),
     Path(
         "entity/id/{id}",
@@ -204,5 +207,6 @@ PATHS = (
         delete=delete_by_name,
         response_fields=responses.ENTITY,
         help="Create, read, update or delete an entity by name.",
+        columns=("policies", "disabled"),
     ),
 )

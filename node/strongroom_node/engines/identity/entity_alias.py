@@ -137,14 +137,15 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "id": Text("ID of the alias."),
     "name": Text("Name of the entity in the auth method."),
-    "mount_accessor": Text("Accessor of the auth method."),
-    "canonical_id": Text("ID of the entity."),
+    "mount_accessor": Text("Accessor of the auth method.", of="/sys/auth", label="Auth method"),
+    "canonical_id": Text("ID of the entity.", of="/identity/entity/id", label="Entity"),
     "entity_id": Text("Use canonical_id.", deprecated=True),
     "custom_metadata": KeyValue("Custom metadata of the alias."),
 }
 
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
+    is_old_name = prefix == "alias"
     return (
         Path(
             prefix,
@@ -152,8 +153,12 @@ def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
             update=write,
             response_fields=responses.ALIAS,
             help="Create or update an entity alias.",
+            title="Create an entity alias",
+            unlisted=is_old_name,
         ),
-        Path(f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID."),
+        Path(
+            f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID.", unlisted=is_old_name
+        ),
         Path(
             f"{prefix}/id/{{id}}",
             fields=_FIELDS,

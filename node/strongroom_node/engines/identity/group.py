@@ -229,14 +229,21 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 _FIELDS: Final[dict[str, Field]] = {
     "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
-    "name": Text("Name of the group."),
-    "type": Text("internal or external; cannot be changed."),
+    "name": Text("Name of the group.", common=True),
+    "type": Text("internal or external; cannot be changed.", options=("internal", "external"), common=True),
     "metadata": KeyValue("Metadata of the group, also available to policy templates."),
-    "policies": StringList("Policies of the group. Changes apply to its members immediately."),
-    "member_entity_ids": StringList(
-        "IDs of the entities in the group.", max_items=MEMBERS_MAX, max_length=MEMBERS_MAX * 64
+    "policies": StringList(
+        "Policies of the group. Changes apply to its members immediately.", of="/sys/policies/acl", common=True
     ),
-    "member_group_ids": StringList("IDs of the groups in the group."),
+    "member_entity_ids": StringList(
+        "IDs of the entities in the group.",
+        max_items=MEMBERS_MAX,
+        max_length=MEMBERS_MAX * 64,
+        of="/identity/entity/id",
+        label="Members",
+        common=True,
+    ),
+    "member_group_ids": StringList("IDs of the groups in the group.", of="/identity/group/id", label="Member groups"),
 }
 _ID: Final[dict[str, Field]] = {"id": Text("ID of the group.")}
 
@@ -247,8 +254,9 @@ PATHS = (
         update=write,
         response_fields=responses.GROUP,
         help="Create or update a group.",
+        title="Create a group",
     ),
-    Path("group/id", fields=PAGE_FIELDS, list=list_ids, help="List groups by ID."),
+    Path("group/id", fields=PAGE_FIELDS, list=list_ids, help="List groups by ID.", title="Groups by ID"),
     Path("group/name", fields=PAGE_FIELDS, list=list_names, help="List groups by name."),
     Path(
         "group/id/{id}",
@@ -267,5 +275,6 @@ PATHS = (
         delete=delete_by_name,
         response_fields=responses.GROUP,
         help="Create, read, update or delete a group by name.",
+        columns=("type", "policies"),
     ),
 )

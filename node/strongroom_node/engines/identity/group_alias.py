@@ -108,8 +108,8 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     "id": Text("ID of the alias."),
     "name": Text("Name of the group in the auth method."),
-    "mount_accessor": Text("Accessor of the auth method."),
-    "canonical_id": Text("ID of the group."),
+    "mount_accessor": Text("Accessor of the auth method.", of="/sys/auth", label="Auth method"),
+    "canonical_id": Text("ID of the group.", of="/identity/group/id", label="Group"),
 }
 
 PATHS = (
@@ -119,6 +119,7 @@ PATHS = (
         update=write,
         response_fields=responses.ALIAS,
         help="Create or update a group alias.",
+        title="Create a group alias",
     ),
     Path("group-alias/id", fields=PAGE_FIELDS, list=list_ids, help="List group aliases by ID."),
     Path(
@@ -129,5 +130,6 @@ PATHS = (
         delete=delete,
         response_fields=responses.ALIAS,
         help="Read, update or delete a group alias.",
+        title="Group alias",
     ),
 )

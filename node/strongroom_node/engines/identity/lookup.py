@@ -70,7 +70,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name."),
     "alias_id": Text("ID of an alias."),
     "alias_name": Text("Name of an alias; needs alias_mount_accessor."),
-    "alias_mount_accessor": Text("Accessor of the alias's mount; needs alias_name."),
+    "alias_mount_accessor": Text(
+        "Accessor of the alias's mount; needs alias_name.", of="/sys/auth", label="Auth method"
+    ),
 }
 
 PATHS = (

@@ -42,8 +42,10 @@ PATHS = (
     Path(
         "entity/merge",
         fields={
-            "from_entity_ids": StringList("IDs of the entities to merge from."),
-            "to_entity_id": Text("ID of the entity to merge into."),
+            "from_entity_ids": StringList(
+                "IDs of the entities to merge from.", of="/identity/entity/id", label="Entities to merge"
+            ),
+            "to_entity_id": Text("ID of the entity to merge into.", of="/identity/entity/id", label="Entity to keep"),
             "conflicting_alias_ids_to_keep": StringList(
                 "IDs of the aliases to keep if both entities have one for the same mount."
             ),

@@ -15,7 +15,9 @@ from strongroom_node.sdk.response import Response
 
 _FIELDS: Final = {
     "kubernetes_host": Text("Host, host:port or URL of the API. Default: the cluster of this node's pod."),
-    "kubernetes_ca_cert": Text("CA certificates of the API, in PEM. Default: the pod's CA, else the system's."),
+    "kubernetes_ca_cert": Text(
+        "CA certificates of the API, in PEM. Default: the pod's CA, else the system's.", syntax="file"
+    ),
     "service_account_jwt": Text("Token with which the engine manages accounts. Default: the pod's own.", secret=True),
     "disable_local_ca_jwt": Bool("Never use the token and certificates of the pod this node runs in."),
 }
@@ -62,5 +64,6 @@ PATHS = (
         "check",
         read=_check_environment,
         help="Check that this node's environment has the address of a Kubernetes API.",
+        title="Environment check",
     ),
 )

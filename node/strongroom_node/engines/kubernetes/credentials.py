@@ -202,5 +202,6 @@ PATHS = (
             "service_account_token": Text("Token of the service account.", secret=True),
         },
         help="Issue a service account token.",
+        title="Generate a token",
     ),
 )

@@ -49,7 +49,7 @@ _FIELDS: Final[dict[str, Field]] = {
         common=True,
         max_length=RULES_CHARACTERS_MAX,
     ),
-    "kubernetes_role_type": Text("Role or ClusterRole.", default="Role"),
+    "kubernetes_role_type": Text("Role or ClusterRole.", default="Role", options=("Role", "ClusterRole")),
     "token_default_ttl": Duration("Default TTL of tokens; at least 10 minutes.", common=True),
     "token_max_ttl": Duration("Maximum TTL of tokens."),
     "token_default_audiences": StringList("Default audiences of tokens. Default: the API.", max_items=AUDIENCES_MAX),

@@ -133,6 +133,8 @@ def _declare_check_in(pattern: str, summary: str, *, is_forced: bool) -> Path:
         where=Where.ACTIVE,
         response_fields={"check_ins": StringList("Accounts that were checked in.")},
         help=summary,
+        title="Force a check-in" if is_forced else "Check in",
+        button="Check in",
     )
 
 
@@ -148,6 +150,7 @@ PATHS = (
             "password": Text("Password of the account until it is checked in.", secret=True),
         },
         help="Check out an account.",
+        title="Check out",
     ),
     Path("library/{name+}/status", fields=_NAME, read=_read_status, help="Show which accounts are available."),
 )

@@ -56,20 +56,27 @@ _SETTINGS_FIELDS: Final[dict[str, Field]] = {
         common=True,
         ignores_null=True,
         max_length=DN_CHARACTERS_MAX,
+        label="Bind DN",
     ),
-    "bindpass": Text("Password of `binddn`.", secret=True, common=True),
-    "userdn": Text("Base DN of the search for accounts by name.", common=True, max_length=DN_CHARACTERS_MAX),
-    "userattr": Text("Attribute that holds an account's name. Default: cn, or userPrincipalName for ad."),
-    "upndomain": Text("Domain that completes `binddn` to a user principal name."),
+    "bindpass": Text("Password of `binddn`.", secret=True, common=True, label="Bind password"),
+    "userdn": Text(
+        "Base DN of the search for accounts by name.", common=True, max_length=DN_CHARACTERS_MAX, label="User DN"
+    ),
+    "userattr": Text(
+        "Attribute that holds an account's name. Default: cn, or userPrincipalName for ad.", label="User attribute"
+    ),
+    "upndomain": Text("Domain that completes `binddn` to a user principal name.", label="UPN domain"),
     "connection_timeout": Duration(f"Connection timeout for each server; at most {CONNECT_SECONDS_MAX:.0f} s apply."),
     "request_timeout": Duration(f"Timeout of each request; at most {RESPONSE_SECONDS_MAX:.0f} s apply."),
     **{name: field for name, field in settings.FIELDS.items() if "tls" in name},
     **{name: settings.FIELDS[name] for name in ("certificate", "dereference_aliases")},
 }
 _ENGINE_FIELDS: Final[dict[str, Field]] = {
-    "schema": Text("Kind of directory: openldap, ad or racf.", common=True, ignores_null=True),
-    "credential_type": Text("For racf: password or phrase."),
-    "password_policy": Text("Password policy for all generated passwords."),
+    "schema": Text(
+        "Kind of directory: openldap, ad or racf.", common=True, ignores_null=True, options=("openldap", "ad", "racf")
+    ),
+    "credential_type": Text("For racf: password or phrase.", options=("password", "phrase")),
+    "password_policy": Text("Password policy for all generated passwords.", of="/sys/policies/password"),
     "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
     "skip_static_role_import_rotation": Bool("Whether new static roles skip the initial rotation."),
     "rotation_period": Duration("Time between rotations of `bindpass`."),

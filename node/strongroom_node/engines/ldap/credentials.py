@@ -107,5 +107,6 @@ PATHS = (
         },
         side_effects=True,
         help="Create an account.",
+        title="Generate credentials",
     ),
 )

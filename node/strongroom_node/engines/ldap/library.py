@@ -151,5 +151,6 @@ PATHS = with_nested_listing(
         has_create=True,
         help="Manage sets of accounts that callers check out.",
         list_help="List library sets.",
+        title="Library set",
     ),
 )

@@ -37,5 +37,6 @@ PATHS = (
         update=_rotate_now,
         where=Where.ACTIVE,
         help="Rotate the password of binddn. Afterwards, only this mount knows it.",
+        title="Rotate the bind password",
     ),
 )

@@ -180,6 +180,7 @@ PATHS = (
             "ttl": Duration("Time until the next rotation."),
         },
         help="Read the password of a static role.",
+        title="Current credentials",
     ),
     Path(
         "rotate-role/{name+}",
@@ -187,5 +188,6 @@ PATHS = (
         update=_rotate_now,
         where=Where.ACTIVE,
         help="Rotate the password of a static role now.",
+        title="Rotate the password",
     ),
 )

@@ -121,5 +121,6 @@ PATHS = (
         },
         side_effects=True,
         help="Create a Nomad token, which is deleted when its lease expires.",
+        title="Generate a token",
     ),
 )

@@ -43,7 +43,12 @@ PATHS = ROLES.paths(
     fields={
         "name": Text("Name of the role."),
         "policies": StringList("Nomad policies of generated tokens. Required for the type client.", common=True),
-        "type": Text("client, or management for tokens with every permission.", default="client", common=True),
+        "type": Text(
+            "client, or management for tokens with every permission.",
+            default="client",
+            common=True,
+            options=("client", "management"),
+        ),
         "global": Bool("Whether tokens are replicated to all regions."),
     },
     decide=update_role,

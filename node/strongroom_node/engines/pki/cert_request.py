@@ -41,7 +41,7 @@ class _NameList(Text):
     is_comma_separated = True
 
 
-CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX, common=True)
+CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX, common=True, syntax="file")
 FIELDS: Final[dict[str, Field]] = {
     "common_name": Text(
         "Common name of the subject; also added as a SAN if it is a host name or an email address.",

@@ -13,9 +13,15 @@ from strongroom_node.sdk.parsing.encoding import encode_base64
 
 FORMATS: Final = ("pem", "der", "pem_bundle")
 FIELDS: Final[dict[str, Field]] = {
-    "format": Text("Format of certificates: pem, der, or pem_bundle for a single concatenated PEM.", default="pem"),
+    "format": Text(
+        "Format of certificates: pem, der, or pem_bundle for a single concatenated PEM.",
+        default="pem",
+        options=("pem", "pem_bundle", "der"),
+    ),
     "private_key_format": Text(
-        "Format of the private key: der for the key type's traditional format, or pkcs8.", default="der"
+        "Format of the private key: der for the key type's traditional format, or pkcs8.",
+        default="der",
+        options=("der", "pkcs8"),
     ),
 }
 

@@ -95,5 +95,6 @@ PATHS = (
         response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
         help="Create a user.",
+        title="Generate credentials",
     ),
 )

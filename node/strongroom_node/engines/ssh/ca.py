@@ -147,10 +147,12 @@ _SNAPSHOT: Final = Unsupported("Single records cannot be read from a snapshot; r
 
 KEY_FIELDS: Final[dict[str, Field]] = {
     "generate_signing_key": Bool("Whether to generate the key pair; otherwise provide both keys."),
-    "key_type": Text("Type of the generated key: ssh-rsa, ec or ed25519.", default="ssh-rsa"),
+    "key_type": Text(
+        "Type of the generated key: ssh-rsa, ec or ed25519.", default="ssh-rsa", options=("ssh-rsa", "ec", "ed25519")
+    ),
     "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
-    "private_key": Text("The private key in PEM.", secret=True),
-    "public_key": Text("The public key in OpenSSH format."),
+    "private_key": Text("The private key in PEM.", secret=True, syntax="file"),
+    "public_key": Text("The public key in OpenSSH format.", syntax="file"),
     "external_key_ref": Text("A key in an HSM or a KMS to use instead: CONFIG:KEY below sys/external-keys/configs."),
     "managed_key_id": _MANAGED_KEY,
     "managed_key_name": _MANAGED_KEY,
@@ -165,6 +167,7 @@ PATHS = (
         write=configure,
         delete=delete,
         help="Configure the CA key pair, which is the default issuer.",
+        title="CA key",
     ),
     Path(
         "public_key",
@@ -173,5 +176,10 @@ PATHS = (
         record=CA.locate,
         help="Read the CA's public key.",
     ),
-    Path("tidy/dynamic-keys", delete=reject_dynamic_key_tidy, help="Not supported: dynamic keys are obsolete."),
+    Path(
+        "tidy/dynamic-keys",
+        delete=reject_dynamic_key_tidy,
+        help="Not supported: dynamic keys are obsolete.",
+        unlisted=True,
+    ),
 )

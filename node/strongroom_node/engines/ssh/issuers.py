@@ -174,7 +174,7 @@ def _locate_record(engine: SSHEngine, captures: Mapping[str, str]) -> str | int:
     return 0 if issuer is None else locate_issuer(engine.view, issuer.id)
 
 
-_REFERENCE: Final = Text("`default`, or the name or ID of an issuer.", of="issuers")
+_REFERENCE: Final = Text("`default`, or the name or ID of an issuer.", of="issuers", label="Issuer")
 _ISSUER_NAME: Final = Text("Name of the issuer; not `default`.", max_length=NAME_CHARACTERS_MAX)
 _IMPORT_FIELDS: Final[dict[str, Field]] = {
     "issuer_name": _ISSUER_NAME,
@@ -190,7 +190,14 @@ _RESPONSE_FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path("issuers", fields=PAGE_FIELDS, list=list_issuers, help="List the issuers."),
     *(
-        Path(pattern, fields=_IMPORT_FIELDS, update=import_issuer, response_fields=_RESPONSE_FIELDS, help=summary)
+        Path(
+            pattern,
+            fields=_IMPORT_FIELDS,
+            update=import_issuer,
+            response_fields=_RESPONSE_FIELDS,
+            help=summary,
+            title="Add an issuer",
+        )
         for pattern, summary in (
             ("issuers/import", "Generate or import an issuer."),
             ("issuers/import/{issuer_name}", "Generate or import a named issuer."),
@@ -222,5 +229,6 @@ PATHS = (
         record=CA.locate,
         response_fields={"default": Text("ID of the default issuer.")},
         help="Read or select the default issuer.",
+        title="Default issuer",
     ),
 )

@@ -163,6 +163,8 @@ PATHS = (
         update=generate_otp,
         response_fields={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
         help="Generate a one-time password.",
+        offered_if=({"key_type": ("otp",)},),
+        title="Generate a one-time password",
     ),
     Path(
         "verify",
@@ -178,13 +180,15 @@ PATHS = (
         where=Where.ANY,
         response_fields={"roles": StringList("The roles that cover the address.")},
         help="List the roles that can generate OTPs for a host.",
+        title="Find the roles for a host",
     ),
     *ZERO_ADDRESS.paths(
         "config/zeroaddress",
-        fields={"roles": StringList("Names of roles.")},
+        fields={"roles": StringList("Names of roles.", of="roles")},
         describe=lambda names: {"roles": names},
         decide=_parse_role_names,
         delete=ZERO_ADDRESS.delete,
         help="Configure the roles that can generate OTPs for any host.",
+        title="Roles for any host",
     ),
 )

@@ -137,7 +137,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "exclude_cidr_list": Text("CIDR blocks to exclude from cidr_list."),
     "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
-    "issuer_ref": Text("The issuer that signs: `default`, a name or an ID.", default=DEFAULT_REFERENCE),
+    "issuer_ref": Text(
+        "The issuer that signs: `default`, a name or an ID.", default=DEFAULT_REFERENCE, of="issuers", label="Issuer"
+    ),
     "allow_user_certificates": Bool("Whether user certificates are allowed.", common=True),
     "allow_host_certificates": Bool("Whether host certificates are allowed."),
     "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
@@ -171,5 +173,11 @@ _LIST_PATH, _ROLE_PATH = ROLES.paths(
     list=list_names,
     help="Create, read and delete roles.",
     list_help="List the names of roles.",
+    topics={
+        "One-time passwords": "*cidr_list port",
+        "Principals": "allow_host_* allow_empty_* *_user_template allowed_users_* *domains*",
+        "Options and extensions": "*critical_options *extensions*",
+        "Keys and signing": "*key_id* *key_lengths algorithm_signer issuer_ref",
+    },
 )
 PATHS = (_LIST_PATH, replace(_ROLE_PATH, update=write_role))  # unlike `write`, this keeps `rebuild_response`

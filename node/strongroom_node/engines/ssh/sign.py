@@ -247,7 +247,7 @@ _FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path(
         "sign/{role}",
-        fields={**_FIELDS, "public_key": Text("The public key in OpenSSH format.", required=True)},
+        fields={**_FIELDS, "public_key": Text("The public key in OpenSSH format.", required=True, syntax="file")},
         update=sign_key,
         where=Where.ANY,
         response_fields={
@@ -256,12 +256,15 @@ PATHS = (
             "issuer_id": Text("ID of the issuer that signed."),
         },
         help="Sign an SSH key.",
+        offered_if=({"key_type": ("ca",)},),
     ),
     Path(
         "issue/{role}",
         fields={
             **_FIELDS,
-            "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa"),
+            "key_type": Text(
+                "Type of the new key: rsa, ec or ed25519.", default="rsa", options=("rsa", "ec", "ed25519")
+            ),
             "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
         },
         update=issue,
@@ -274,5 +277,8 @@ PATHS = (
             "private_key_type": Text("Type of the private key."),
         },
         help="Generate a key pair and sign it.",
+        title="Issue a key and certificate",
+        offered_if=({"key_type": ("ca",)},),
+        shown_once=True,
     ),
 )

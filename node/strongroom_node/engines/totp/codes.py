@@ -61,5 +61,7 @@ PATHS = (
         update=validate_code,
         response_fields={"code": Text("The current code.", secret=True)},
         help="Read the current code, or validate a code.",
+        title="Codes",
+        button="Validate",
     ),
 )

@@ -176,4 +176,6 @@ PATHS = KEYS.paths(
     setting=False,
     help="Create, read and delete keys.",
     list_help="List the names of keys.",
+    columns=("issuer", "account_name"),
+    shown_once=True,
 )

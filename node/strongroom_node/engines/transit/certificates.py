@@ -153,22 +153,26 @@ PATHS = (
         "keys/{name}/csr",
         fields={
             "name": Text("Name of the key."),
-            "csr": Text("Template CSR in PEM, whose subject and extensions are copied."),
+            "csr": Text("Template CSR in PEM, whose subject and extensions are copied.", syntax="file"),
             "version": Int("Version to sign with. Default: the latest."),
         },
         update=create_csr,
         where=Where.ANY,
         response_fields=responses.CSR,
         help="Create a certificate signing request (CSR) for a key.",
+        title="Create a CSR",
+        offered_if=({"supports_signing": True, "soft_deleted": False},),
     ),
     Path(
         "keys/{name}/set-certificate",
         fields={
             "name": Text("Name of the key."),
-            "certificate_chain": Text("Certificate chain in PEM, leaf first.", required=True),
+            "certificate_chain": Text("Certificate chain in PEM, leaf first.", required=True, syntax="file"),
             "version": Int("Version that the certificate is for. Default: the latest."),
         },
         update=set_certificate,
         help="Store the certificate chain of a key.",
+        title="Store a certificate chain",
+        offered_if=({"supports_signing": True, "soft_deleted": False},),
     ),
 )

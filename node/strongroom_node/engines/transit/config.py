@@ -141,6 +141,11 @@ PATHS = (
         update=rotate,
         response_fields=responses.KEY,
         help="Rotate a key, which adds a version.",
+        title="Rotate",
+        offered_if=(
+            {"imported_key": False, "soft_deleted": False},
+            {"imported_key_allow_rotation": True, "soft_deleted": False},
+        ),
     ),
     Path(
         "keys/{name}/trim",
@@ -148,6 +153,8 @@ PATHS = (
         update=trim,
         response_fields=responses.KEY,
         help="Permanently delete old versions of a key.",
+        title="Trim old versions",
+        offered_if=({"min_encryption_version": True, "soft_deleted": False},),
     ),
     Path(
         "config/keys",
@@ -155,6 +162,7 @@ PATHS = (
         read=read_keys_config,
         update=write_keys_config,
         help="Configure the settings that apply to all keys.",
+        title="Key settings",
     ),
     Path(
         "cache-config",
@@ -162,5 +170,6 @@ PATHS = (
         read=read_cache_config,
         update=write_cache_config,
         help="Read and set the size of the key cache.",
+        title="Key cache",
     ),
 )

@@ -252,6 +252,8 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.PLAINTEXT,
         help="Decrypt a ciphertext or a batch of them.",
+        title="Decrypt",
+        offered_if=({"supports_decryption": True, "soft_deleted": False},),
     ),
     Path(
         "rewrap/{name}",
@@ -265,5 +267,7 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.CIPHERTEXT,
         help="Re-encrypt ciphertexts with the latest version of their key.",
+        title="Rewrap",
+        offered_if=({"supports_decryption": True, "soft_deleted": False},),
     ),
 )

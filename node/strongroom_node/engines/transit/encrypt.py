@@ -231,6 +231,8 @@ PATHS = (
         writes=lambda engine, names: engine.get_key(names["name"]) is None,
         response_fields=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
+        title="Encrypt",
+        offered_if=({"supports_encryption": True, "soft_deleted": False},),
     ),
     Path(
         "datakey/{plaintext}/{name}",
@@ -239,6 +241,7 @@ PATHS = (
             "plaintext": Text(
                 '"plaintext" to return the data key in plaintext too, or "wrapped" for only its ciphertext.',
                 choices=("plaintext", "wrapped"),
+                label="Form of the key",
             ),
             "name": Text("Name of the key.", of="keys"),
             "associated_data": _ASSOCIATED_FIELD,
@@ -249,5 +252,7 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.DATA_KEY,
         help="Generate a data key.",
+        offered_if=({"supports_encryption": True, "soft_deleted": False},),
+        shown_once=True,
     ),
 )

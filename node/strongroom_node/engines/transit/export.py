@@ -115,6 +115,8 @@ PATHS = (
         read=export,
         response_fields=responses.EXPORT,
         help="Export all versions of a key.",
+        title="Export",
+        offered_if=({"exportable": True, "soft_deleted": False},),
     ),
     Path(
         "export/{type}/{name}/{version}",

@@ -219,8 +219,12 @@ def _read_peer_key(text: str, kind: KeyType) -> ec.EllipticCurvePublicKey:
 _SOURCE_FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key."),
     "ciphertext": Text("The key, wrapped for the mount's wrapping key, in base64.", secret=True),
-    "public_key": Text("Public key in PEM, to import without the private key."),
-    "hash_function": Text("OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256"),
+    "public_key": Text("Public key in PEM, to import without the private key.", syntax="file"),
+    "hash_function": Text(
+        "OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.",
+        default="SHA256",
+        options=("SHA1", "SHA224", "SHA256", "SHA384", "SHA512"),
+    ),
 }
 
 PATHS = (
@@ -239,6 +243,7 @@ PATHS = (
         },
         update=import_key,
         help="Import an external key.",
+        offered_if=({"type": False},),
     ),
     Path(
         "keys/{name}/import_version",
@@ -250,18 +255,21 @@ PATHS = (
         },
         update=import_version,
         help="Import a new version of an imported key.",
+        title="Import a version",
+        offered_if=({"imported_key": True, "soft_deleted": False},),
     ),
     Path(
         "derive-key/{name}",
         fields={
             "name": Text("Name of the key to create, or to add a version to."),
-            "base_key_name": Text("Name of this mount's ECDSA key for the key agreement."),
+            "base_key_name": Text("Name of this mount's ECDSA key for the key agreement.", of="keys"),
             "base_key_version": Int("Version of the base key; 0 for the latest."),
-            "peer_public_key": Text("The peer's public key in PEM."),
+            "peer_public_key": Text("The peer's public key in PEM.", syntax="file"),
             "derived_key_type": Text("Type of the key to create.", default=KEY_TYPE_DEFAULT),
             "key_derivation_algorithm": Text("ecdh.", default="ecdh"),
         },
         update=derive_ecdh_key,
         help="Derive a symmetric key by ECDH key agreement.",
+        title="Derive a key",
     ),
 )

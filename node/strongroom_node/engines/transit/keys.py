@@ -297,17 +297,23 @@ PATHS = (
         response_fields=responses.KEY,
         help="Create, read and delete keys.",
         list_help="List the names of keys.",
+        columns=("type", "latest_version", "auto_rotate_period"),
+        offered_if=({"deletion_allowed": True},),
     ),
     Path(
         "keys/{name}/soft-delete",
         fields={"name": _NAME},
         delete=soft_delete,
         help="Soft-delete a key, which makes it unusable until it is restored.",
+        title="Soft-delete",
+        offered_if=({"soft_deleted": False},),
     ),
     Path(
         "keys/{name}/soft-delete-restore",
         fields={"name": _NAME},
         update=restore_soft_deleted,
         help="Restore a soft-deleted key.",
+        title="Restore",
+        offered_if=({"soft_deleted": True},),
     ),
 )

@@ -117,6 +117,8 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.HMAC,
         help="Generate the HMAC of data.",
+        title="Generate an HMAC",
+        offered_if=({"soft_deleted": False},),
     ),
     Path(
         "hmac/{name}/{urlalgorithm}",

@@ -287,9 +287,11 @@ _FIELDS: Final[dict[str, Field]] = {
     "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, mldsa-mu or none.", default=HASH_DEFAULT),
     "algorithm": Text("Former name of hash_algorithm.", deprecated=True),
     "prehashed": Bool("Whether the input is already hashed."),
-    "signature_algorithm": Text("RSA signature scheme: pss or pkcs1v15.", default="pss"),
+    "signature_algorithm": Text("RSA signature scheme: pss or pkcs1v15.", default="pss", options=("pss", "pkcs1v15")),
     "marshaling_algorithm": Text(
-        "Signature encoding: asn1, or jws for base64url and concatenated r and s.", default="asn1"
+        "Signature encoding: asn1, or jws for base64url and concatenated r and s.",
+        default="asn1",
+        options=("asn1", "jws"),
     ),
     "salt_length": Text("Salt length for RSA-PSS: auto, hash or a number of bytes.", default="auto"),
     "signature_context": Unsupported(_PURE_ED25519),
@@ -312,6 +314,8 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.SIGNATURE,
         help="Sign data.",
+        title="Sign",
+        offered_if=({"supports_signing": True, "soft_deleted": False},),
     ),
     Path(
         "sign/{name}/{urlalgorithm}",
@@ -328,6 +332,8 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.VERIFICATION,
         help="Verify a signature or an HMAC.",
+        title="Verify",
+        offered_if=({"soft_deleted": False},),
     ),
     Path(
         "verify/{name}/{urlalgorithm}",

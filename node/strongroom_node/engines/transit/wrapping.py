@@ -225,9 +225,14 @@ def _wrap_versions(
 
 
 _BYOK_FIELDS: Final[dict[str, Field]] = {
-    "destination": Text("Name of the key to wrap for, of type RSA."),
-    "source": Text("Name of the key to export."),
-    "hash": Text("OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256", query=True),
+    "destination": Text("Name of the key to wrap for, of type RSA.", of="keys"),
+    "source": Text("Name of the key to export.", of="keys"),
+    "hash": Text(
+        "OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.",
+        default="SHA256",
+        query=True,
+        options=("SHA1", "SHA224", "SHA256", "SHA384", "SHA512"),
+    ),
 }
 
 PATHS = (
@@ -238,6 +243,7 @@ PATHS = (
         response_fields=responses.WRAPPING_KEY,
         side_effects=True,
         help="Read the public key for wrapping keys to import.",
+        title="Read the wrapping key",
     ),
     Path(
         "byok-export/{destination}/{source}",
@@ -245,6 +251,7 @@ PATHS = (
         read=export_wrapped,
         response_fields=responses.EXPORT,
         help="Export a key, wrapped for another key.",
+        title="Export a wrapped key",
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",

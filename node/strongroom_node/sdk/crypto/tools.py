@@ -93,8 +93,8 @@ async def hash_input(engine: Engine, request: Request) -> Response:
 
 _RANDOM_FIELDS: Final[dict[str, Field]] = {
     "bytes": Int("Number of bytes.", default=RANDOM_BYTES_DEFAULT),
-    "format": Text("hex or base64.", default="base64"),
-    "source": Text("platform, seal or all.", default="platform"),
+    "format": Text("hex or base64.", default="base64", options=("base64", "hex")),
+    "source": Text("platform, seal or all.", default="platform", options=("platform", "seal", "all")),
     "drbg": Ignored("Random bytes always come from the kernel's generator."),
 }
 _HASH_FIELDS: Final[dict[str, Field]] = {

@@ -34,30 +34,42 @@ NO_GROUPS_FILTER: Final = "(!(objectClass=*))"
 USER_FILTER: Final = "({{.UserAttr}}={{.Username}})"
 
 FIELDS: Final[dict[str, Field]] = {
-    "url": Text("URLs of the LDAP servers, tried in order: ldap://host:389,ldaps://other.", ignores_null=True),
-    "starttls": Bool("Use StartTLS on ldap:// connections."),
+    "url": Text(
+        "URLs of the LDAP servers, tried in order: ldap://host:389,ldaps://other.", ignores_null=True, common=True
+    ),
+    "starttls": Bool("Use StartTLS on ldap:// connections.", label="StartTLS"),
     "insecure_tls": Bool("Skip verification of the server's certificate. An attacker could intercept passwords."),
-    "certificate": Text("CA certificates that verify the server, in PEM. Defaults to the system's CAs."),
-    "client_tls_cert": Text("Client certificate for TLS, in PEM."),
-    "client_tls_key": Text("Private key of the client certificate, in PEM.", secret=True),
-    "tls_min_version": Text("Minimum TLS version: tls10, tls11, tls12 or tls13."),
-    "tls_max_version": Text("Maximum TLS version: tls10, tls11, tls12 or tls13."),
+    "certificate": Text("CA certificates that verify the server, in PEM. Defaults to the system's CAs.", syntax="file"),
+    "client_tls_cert": Text("Client certificate for TLS, in PEM.", syntax="file"),
+    "client_tls_key": Text("Private key of the client certificate, in PEM.", secret=True, syntax="file"),
+    "tls_min_version": Text(
+        "Minimum TLS version: tls10, tls11, tls12 or tls13.", options=("tls10", "tls11", "tls12", "tls13")
+    ),
+    "tls_max_version": Text(
+        "Maximum TLS version: tls10, tls11, tls12 or tls13.", options=("tls10", "tls11", "tls12", "tls13")
+    ),
     "connection_timeout": Duration("Connection timeout, after which the next server is tried."),
     "request_timeout": Duration("Timeout of each request."),
-    "binddn": Text("DN of the account that searches for users and groups."),
-    "bindpass": Text("Password of `binddn`.", secret=True),
-    "discoverdn": Bool("Search for users with an anonymous bind, without `binddn`."),
-    "userdn": Text("Base DN of the user search."),
-    "userattr": Text("Attribute that holds the username."),
-    "userfilter": Text("Filter of the user search, with {{.UserAttr}} and {{.Username}}."),
-    "upndomain": Text("Bind as username@domain (an Active Directory userPrincipalName)."),
-    "groupdn": Text("Base DN of the group search. Without it, users have no LDAP groups."),
-    "groupattr": Text("Attribute of a group search result that holds the group's name."),
-    "groupfilter": Text("Filter of the group search, with {{.UserDN}} and {{.Username}}; empty for no search."),
+    "binddn": Text("DN of the account that searches for users and groups.", common=True, label="Bind DN"),
+    "bindpass": Text("Password of `binddn`.", secret=True, common=True, label="Bind password"),
+    "discoverdn": Bool("Search for users with an anonymous bind, without `binddn`.", label="Discover the DN"),
+    "userdn": Text("Base DN of the user search.", common=True, label="User DN"),
+    "userattr": Text("Attribute that holds the username.", label="User attribute"),
+    "userfilter": Text("Filter of the user search, with {{.UserAttr}} and {{.Username}}.", label="User filter"),
+    "upndomain": Text("Bind as username@domain (an Active Directory userPrincipalName).", label="UPN domain"),
+    "groupdn": Text(
+        "Base DN of the group search. Without it, users have no LDAP groups.", common=True, label="Group DN"
+    ),
+    "groupattr": Text("Attribute of a group search result that holds the group's name.", label="Group attribute"),
+    "groupfilter": Text(
+        "Filter of the group search, with {{.UserDN}} and {{.Username}}; empty for no search.", label="Group filter"
+    ),
     "anonymous_group_search": Bool("Search for groups with an anonymous bind."),
     "use_token_groups": Bool("Read groups, including nested ones, from Active Directory's tokenGroups."),
     "use_pre111_group_cn_behavior": Bool("Extract a group's name from its DN only if `CN` is in capitals."),
-    "dereference_aliases": Text("Follow aliases: never, finding, searching or always."),
+    "dereference_aliases": Text(
+        "Follow aliases: never, finding, searching or always.", options=("never", "finding", "searching", "always")
+    ),
     "max_page_size": Int("Page size of the group search; 0 or less disables paging."),
     "case_sensitive_names": Bool("Treat the names of local users and groups as case-sensitive."),
     "deny_null_bind": Bool("Has no effect: an empty password never logs in."),

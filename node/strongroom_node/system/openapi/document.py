@@ -13,7 +13,7 @@ from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.system.openapi import direct, external
+from strongroom_node.system.openapi import direct, external, hints
 from strongroom_node.system.operation_names import get_mount_parameter, get_operation_id
 
 _VERBS = {
@@ -175,7 +175,7 @@ def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
         "x-strongroom-setting": path.setting,
         "x-strongroom-side-effects": path.side_effects,
     }
-    item |= {name: True for name, is_set in flags.items() if is_set}
+    item |= {name: True for name, is_set in flags.items() if is_set} | hints.describe_path(path)
     for operation, verb in _VERBS.items():
         if path.handler(operation) is None or (
             verb in item and operation is Operation.LIST and _add_list_parameter(item)
@@ -240,13 +240,7 @@ def _build_schema(field: Field, *, with_description: bool = True) -> dict[str, A
         schema["x-strongroom-secret"] = True
     if field.deprecated:
         schema["deprecated"] = True
-    hints = {
-        "of": field.of,
-        "common": field.common,
-        "base64": field.base64,
-        "comma-separated": field.is_comma_separated and schema.get("type") == "array",
-    }
-    return schema | {f"x-strongroom-{name}": value for name, value in hints.items() if value}
+    return schema | hints.describe_field(field)
 
 
 def _describe_operation(

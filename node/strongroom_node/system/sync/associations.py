@@ -252,6 +252,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             read=partial(read_associations, kind),
             response_fields=_RESPONSE,
             help="Read the status of a destination's secrets.",
+            title="Synced secrets",
         ),
         Path(
             f"{base}/set",
@@ -261,6 +262,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             where=Where.ACTIVE,
             help="Sync a secret to a destination.",
             description="The caller also needs `read` on the secret's data.",
+            title="Sync a secret",
         ),
         Path(
             f"{base}/remove",
@@ -269,6 +271,8 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             response_fields=_RESPONSE,
             where=Where.ACTIVE,
             help="Stop syncing a secret, and delete it from the destination.",
+            title="Stop syncing a secret",
+            button="Stop syncing",
         ),
     )
 

@@ -74,6 +74,7 @@ PATHS: Final = (
         delete=reset_config,
         setting=True,
         help="Pause or resume secret sync.",
+        title="Sync settings",
     ),
     Path(
         "activation-flags",

@@ -41,7 +41,10 @@ _RESERVED_TAGS: Final = frozenset({"", VAULT_TAG, OWNER_TAG})
 
 _OPTIONS: Final[Mapping[str, Field]] = {
     "secret_name_template": Text("Template of the remote names.", max_length=4096),
-    "granularity": Text("secret-path syncs a secret as one JSON value, secret-key each key separately."),
+    "granularity": Text(
+        "secret-path syncs a secret as one JSON value, secret-key each key separately.",
+        options=("secret-path", "secret-key"),
+    ),
     "custom_tags": KeyValue("Tags of the remote secrets. On a PATCH, they are added to the existing ones."),
     "tags_to_remove": StringList("Keys to remove from custom_tags."),
     "purge": Bool("On deletion: first delete all associations and their remote secrets.", query=True),
@@ -252,6 +255,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, Path]:
         Path(
             f"sync/destinations/{kind.name}/{{name}}",
             fields={"name": NAME_FIELD, **kind.fields, **_OPTIONS},
+            title=f"{kind.title} destination",
             read=partial(read_destination, kind),
             update=partial(write_destination, kind),
             patch=partial(write_destination, kind, is_patch=True),

@@ -111,5 +111,6 @@ PATHS: Final = allow_in_namespaces(
         delete=delete_limits,
         setting=True,
         help="Read, write or delete the limits of a child namespace with its descendants.",
+        title="Namespace limit",
     ),
 )

@@ -14,6 +14,8 @@ TYPES = {
     **{f"auth/{name}": auth_registry.load_auth_method(name) for name in auth_registry.BUILTIN},
 }
 
+SYSTEM_LISTS = {"/sys/policies/acl", "/sys/policies/password", "/sys/plugins/catalog/database"}
+
 
 async def read_document(node, token="root", **query):
     return json.loads((await node.request("read", "sys/internal/specs/openapi", token, **query)).raw.body)
@@ -27,6 +29,8 @@ async def test_a_document_can_describe_one_visible_mount():
         assert all(path.startswith("/team/transit/") for path in paths)
         assert paths["/team/transit/backup/{name}"]["x-strongroom-side-effects"]
         assert paths["/team/transit/encrypt/{name}"]["parameters"][0]["schema"]["x-strongroom-of"] == "keys"
+        assert paths["/team/transit/sign/{name}"]["x-strongroom-title"] == "Sign"
+        assert paths["/team/transit/sign/{name}"]["x-strongroom-offered-if"][0]["supports_signing"] is True
         assert (await read_document(node, "", mount="team/transit/"))["paths"] == {}
         assert "/sys/health" in (await read_document(node))["paths"]
 
@@ -45,4 +49,14 @@ def test_every_reference_names_a_list():
     for name, kind in TYPES.items():
         lists = {path.pattern for path in kind.paths if path.list}
         references = {field.of for path in kind.paths for field in path.fields.values() if field.of}
-        assert references - {"/sys/policies/acl", "/sys/plugins/catalog/database"} <= lists, name
+        assert references - SYSTEM_LISTS <= lists, name
+
+
+def test_hints_name_declared_fields():
+    for name, kind in TYPES.items():
+        known = {field for path in kind.paths for field in (*path.fields, *path.response_fields)}
+        for path in kind.paths:
+            conditions = {field for condition in path.offered_if for field in condition}
+            assert {*path.columns, *conditions} <= known, (name, path.pattern)
+            for field in path.fields.values():
+                assert not (field.options and field.default) or field.default in field.options, (name, path.pattern)

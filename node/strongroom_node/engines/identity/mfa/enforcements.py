@@ -79,11 +79,17 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the enforcement."),
-    "mfa_method_ids": StringList("IDs of the MFA methods; a login must pass one of them."),
-    "auth_method_accessors": StringList("Accessors of auth methods whose logins require MFA."),
+    "mfa_method_ids": StringList(
+        "IDs of the MFA methods; a login must pass one of them.", of="/identity/mfa/method", label="MFA methods"
+    ),
+    "auth_method_accessors": StringList(
+        "Accessors of auth methods whose logins require MFA.", of="/sys/auth", label="Auth methods"
+    ),
     "auth_method_types": StringList("Types of auth methods whose logins require MFA."),
-    "identity_group_ids": StringList("IDs of groups whose members require MFA."),
-    "identity_entity_ids": StringList("IDs of entities that require MFA."),
+    "identity_group_ids": StringList(
+        "IDs of groups whose members require MFA.", of="/identity/group/id", label="Groups"
+    ),
+    "identity_entity_ids": StringList("IDs of entities that require MFA.", of="/identity/entity/id", label="Entities"),
 }
 
 PATHS = (
@@ -96,5 +102,7 @@ PATHS = (
         delete=delete,
         response_fields=responses.MFA_METHOD,
         help="Create, read, update or delete a login enforcement.",
+        title="Login enforcement",
+        columns=("mfa_method_ids",),
     ),
 )

@@ -61,6 +61,7 @@ async def _delete_method(kind: str, engine: IdentityEngine, request: Request) ->
     return None
 
 
+_TITLES: Final = {"totp": "TOTP", "duo": "Duo", "okta": "Okta", "pingid": "PingID"}
 _ID: Final = {"method_id": Text("ID of the method.")}
 
 
@@ -75,6 +76,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             update=bind_type(_write_method),
             list=bind_type(_list_methods),
             help=f"Create or list MFA methods of type {kind}.",
+            title=f"Add {_TITLES[kind]}",
         ),
         Path(
             f"mfa/method/{kind}/{{method_id}}",
@@ -84,6 +86,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             delete=bind_type(_delete_method),
             response_fields=responses.MFA_METHOD,
             help=f"Read, update or delete an MFA method of type {kind}.",
+            title=f"{_TITLES[kind]} method",
         ),
     )
 
@@ -97,5 +100,6 @@ PATHS = (
         read=read,
         response_fields=responses.MFA_METHOD,
         help="Read an MFA method.",
+        title="MFA method",
     ),
 )

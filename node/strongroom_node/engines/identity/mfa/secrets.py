@@ -84,8 +84,13 @@ def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
     return entity
 
 
-_METHOD: Final[dict[str, Field]] = {"method_id": Text("ID of the TOTP method.", required=True)}
-_METHOD_AND_ENTITY: Final[dict[str, Field]] = {**_METHOD, "entity_id": Text("ID of the entity.", required=True)}
+_METHOD: Final[dict[str, Field]] = {
+    "method_id": Text("ID of the TOTP method.", required=True, of="/identity/mfa/method", label="MFA method")
+}
+_METHOD_AND_ENTITY: Final[dict[str, Field]] = {
+    **_METHOD,
+    "entity_id": Text("ID of the entity.", required=True, of="/identity/entity/id", label="Entity"),
+}
 
 PATHS = (
     Path(
@@ -93,12 +98,17 @@ PATHS = (
         fields=_METHOD,
         update=generate_for_caller,
         help="Generate the caller's own TOTP secret.",
+        title="Enroll in TOTP",
+        offered_if=({"token.entity_id": True},),
+        shown_once=True,
     ),
     Path(
         "mfa/method/totp/admin-generate",
         fields=_METHOD_AND_ENTITY,
         update=generate_for_entity,
         help="Generate an entity's TOTP secret.",
+        title="Enroll an entity in TOTP",
+        shown_once=True,
     ),
     Path(
         "mfa/method/totp/admin-destroy",

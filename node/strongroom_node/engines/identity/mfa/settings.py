@@ -154,7 +154,7 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "period": Duration("How long a passcode is valid.", default=30),
         "key_size": Int("Size of each secret in bytes.", default=20),
         "qr_size": Int("Size of the QR code in pixels; 0 for none.", default=200),
-        "algorithm": Text("SHA1, SHA256 or SHA512.", default="SHA1"),
+        "algorithm": Text("SHA1, SHA256 or SHA512.", default="SHA1", options=("SHA1", "SHA256", "SHA512")),
         "digits": Int("Digits of a passcode: 6 or 8.", default=6),
         "skew": Int("Number of periods before and after the current one that are accepted: 0 or 1.", default=1),
         "max_validation_attempts": Int(

@@ -27,11 +27,13 @@ PATHS = ASSIGNMENTS.paths(
     "oidc/assignment/{name}",
     fields={
         "name": Text("Name of the assignment."),
-        "entity_ids": StringList("IDs of entities that may log in."),
-        "group_ids": StringList("IDs of groups whose members may log in."),
+        "entity_ids": StringList("IDs of entities that may log in.", of="/identity/entity/id", label="Entities"),
+        "group_ids": StringList("IDs of groups whose members may log in.", of="/identity/group/id", label="Groups"),
     },
     describe=msgspec.structs.asdict,
     decide=lambda before, request: apply_request_fields(before or Assignment(), request),
     help="Manage assignments, which define who may log in to clients.",
     list_help="List the names of assignments.",
+    title="OIDC assignment",
+    columns=("entity_ids", "group_ids"),
 )

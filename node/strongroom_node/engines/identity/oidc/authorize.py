@@ -149,5 +149,6 @@ PATHS = (
         where=Where.ACTIVE,
         side_effects=True,
         help="Authorize a client to receive the caller's identity.",
+        unlisted=True,
     ),
 )

@@ -85,9 +85,11 @@ PATHS = CLIENTS.paths(
             default="confidential",
             choices=CLIENT_TYPES,
         ),
-        "key": Text("Name of the key that signs the client's ID tokens.", default=DEFAULT),
+        "key": Text("Name of the key that signs the client's ID tokens.", default=DEFAULT, of="oidc/key"),
         "redirect_uris": StringList("Allowed redirect URIs."),
-        "assignments": StringList(f"Assignments that may log in; `{ALLOW_ALL}` for all entities, none if empty."),
+        "assignments": StringList(
+            f"Assignments that may log in; `{ALLOW_ALL}` for all entities, none if empty.", of="oidc/assignment"
+        ),
         "id_token_ttl": Duration("TTL of ID tokens.", default=DAY),
         "access_token_ttl": Duration("TTL of access tokens.", default=DAY),
     },
@@ -96,4 +98,6 @@ PATHS = CLIENTS.paths(
     list=list_clients,
     help="Create, read and delete clients.",
     list_help="List the names of clients.",
+    title="OIDC client",
+    columns=("client_type", "key", "redirect_uris"),
 )

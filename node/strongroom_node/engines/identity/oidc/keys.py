@@ -109,6 +109,8 @@ PATHS = (
         write=write,
         help="Create, read and delete signing keys.",
         list_help="List the names of signing keys.",
+        title="OIDC key",
+        columns=("algorithm", "rotation_period"),
     ),
     Path(
         "oidc/key/{name}/rotate",

@@ -149,13 +149,15 @@ _LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
         "name": _NAME,
         "issuer": Text("Scheme, host and port of the issuer; empty for the active node's api_addr."),
         "allowed_client_ids": StringList(f"IDs of clients that may use it; {ANY} for all."),
-        "scopes_supported": StringList("Names of scopes that clients may request."),
+        "scopes_supported": StringList("Names of scopes that clients may request.", of="oidc/scope"),
     },
     read=read,
     write=write,
     list=list_names,
     help="Create, read and delete providers.",
     list_help="List the names of providers.",
+    title="OIDC provider",
+    columns=("issuer",),
 )
 _CLIENT: Final = {"allowed_client_id": Text("List only the providers that this client may use.", query=True)}
 

@@ -33,11 +33,13 @@ PATHS = SCOPES.paths(
     "oidc/scope/{name}",
     fields={
         "name": Text("Name of the scope."),
-        "template": Text("Claims template: JSON with {{identity.entity.…}}, optionally base64-encoded."),
+        "template": Text("Claims template: JSON with {{identity.entity.…}}, optionally base64-encoded.", syntax="json"),
         "description": Text("Description of the scope."),
     },
     describe=msgspec.structs.asdict,
     decide=_update_scope,
     help="Create, read and delete scopes.",
     list_help="List the names of scopes.",
+    title="OIDC scope",
+    columns=("description",),
 )

@@ -172,7 +172,10 @@ _CONFIG: Final[dict[str, Field]] = {
 
 
 def _build_paths() -> Iterator[Path]:
-    role, issuer = {"role": Text("Name of the role.")}, {"issuer_ref": Text("ID or name of the issuer.")}
+    role, issuer = (
+        {"role": Text("Name of the role.", of="roles")},
+        {"issuer_ref": Text("ID or name of the issuer.", of="issuers", label="Issuer")},
+    )
     acme_handlers = {
         "new-order": orders.new_order,
         "orders": orders.list_orders,
@@ -220,13 +223,21 @@ def _build_paths() -> Iterator[Path]:
             fields=fields,
             update=accounts.create_eab,
             help="Create an external account binding (EAB).",
+            title="Create an external account binding",
+            shown_once=True,
         )
 
 
 PATHS = (
     Path("config/acme", fields=_CONFIG, read=read_config, update=write_config, help="Configure ACME."),
-    Path("eab", fields=PAGE_FIELDS, list=accounts.list_eabs, help="List external account bindings."),
-    Path("eab/{name}", delete=BINDINGS.delete, help="Delete an external account binding."),
+    Path(
+        "eab",
+        fields=PAGE_FIELDS,
+        list=accounts.list_eabs,
+        help="List external account bindings.",
+        title="External account bindings",
+    ),
+    Path("eab/{name}", delete=BINDINGS.delete, help="Delete an external account binding.", title="Delete a binding"),
     *management.PATHS,
     *_build_paths(),
 )

@@ -104,5 +104,6 @@ PATHS = (
         read=read_account,
         update=set_account_status,
         help="Read or revoke an ACME account.",
+        title="ACME account",
     ),
 )

@@ -296,7 +296,9 @@ _CONFIG: Final[dict[str, Field]] = {
 
 
 def _build_paths() -> Iterable[Path]:
-    issuer: dict[str, Any] = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
+    issuer: dict[str, Any] = {
+        "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")
+    }
     complete_handlers: dict[str, Handler] = {"": read_der, "/pem": read_pem}
     delta: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
     for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer)):
@@ -324,6 +326,14 @@ def _build_paths() -> Iterable[Path]:
 PATHS = (
     Path("crl/rotate", read=rotate, side_effects=True, help="Rebuild the CRLs."),
     Path("crl/rotate-delta", read=rotate_delta, side_effects=True, help="Rebuild the delta CRLs."),
-    Path("config/crl", fields=_CONFIG, read=read_config, update=write_config, help="Configure CRLs and OCSP."),
+    Path(
+        "config/crl",
+        fields=_CONFIG,
+        read=read_config,
+        update=write_config,
+        help="Configure CRLs and OCSP.",
+        title="Revocation settings",
+        topics={"Rebuilding": "auto_* *delta*", "OCSP": "ocsp_*"},
+    ),
     *_build_paths(),
 )

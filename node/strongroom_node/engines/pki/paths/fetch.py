@@ -151,7 +151,7 @@ def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) 
 
 
 def _build_paths() -> Iterable[Path]:
-    issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
+    issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")}
     serial = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
     for pattern, handler, fields, text in (
         ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),

@@ -130,7 +130,9 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     return response
 
 
-_BUNDLE: Final[dict[str, Field]] = {"pem_bundle": Text("Certificates and private keys in PEM.", secret=True)}
+_BUNDLE: Final[dict[str, Field]] = {
+    "pem_bundle": Text("Certificates and private keys in PEM.", secret=True, syntax="file")
+}
 
 PATHS = (
     Path("config/ca", fields=_BUNDLE, update=import_bundle, response_fields=responses.IMPORTED, help="Import a CA."),
@@ -143,16 +145,21 @@ PATHS = (
     ),
     Path(
         "issuers/import/cert",
-        fields={"pem_bundle": Text("Certificates in PEM.")},
+        fields={"pem_bundle": Text("Certificates in PEM.", syntax="file")},
         update=import_certificates,
         response_fields=responses.IMPORTED,
         help="Import certificates.",
     ),
     Path(
         "intermediate/set-signed",
-        fields={"certificate": Text("Certificates in PEM: the one for this mount's key first, then its chain.")},
+        fields={
+            "certificate": Text(
+                "Certificates in PEM: the one for this mount's key first, then its chain.", syntax="file"
+            )
+        },
         update=set_signed,
         response_fields=responses.IMPORTED,
         help="Import the signed certificate of an intermediate.",
+        title="Import a signed intermediate",
     ),
 )

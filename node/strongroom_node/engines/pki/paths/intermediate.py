@@ -21,6 +21,7 @@ from strongroom_node.engines.pki.formats import build_certificate_data, check_fo
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuance import SigningIssuer, evaluate_role, require_unrevoked_issuer, select_issuer
 from strongroom_node.engines.pki.paths.root import list_issuer_certificates
+from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
 from strongroom_node.engines.pki.records import Role
@@ -173,12 +174,16 @@ _INTERMEDIATE: Final[dict[str, Field]] = {
     ),
     "issuer_name": Ignored("the signed certificate is not imported; name the issuer on the mount that has its key"),
     "use_csr_values": Bool("Whether to copy the subject and extensions from the CSR."),
-    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", default="default"),
+    "issuer_ref": Text(
+        "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+    ),
 }
 _SELF_ISSUED: Final[dict[str, Field]] = {
-    "certificate": Text("The root in PEM.", required=True),
+    "certificate": Text("The root in PEM.", required=True, syntax="file"),
     "require_matching_certificate_algorithms": Bool("Whether its key must be of the issuer's type."),
-    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", default="default"),
+    "issuer_ref": Text(
+        "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+    ),
 }
 
 PATHS = (
@@ -189,6 +194,7 @@ PATHS = (
             update=sign_intermediate,
             response_fields=responses.SIGNED,
             help="Sign the CSR of an intermediate.",
+            topics=TOPICS,
         )
         for pattern in ("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
     ),

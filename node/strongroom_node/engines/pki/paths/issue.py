@@ -33,6 +33,7 @@ from strongroom_node.engines.pki.issuance import (
 )
 from strongroom_node.engines.pki.paths.keys import generate_private_key
 from strongroom_node.engines.pki.paths.revoke import LEASE
+from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import is_expensive
 from strongroom_node.engines.pki.x509 import keypair
@@ -297,13 +298,15 @@ _COMMON: Final[dict[str, Field]] = {
 }
 _ISSUE: Final[dict[str, Field]] = {
     **_COMMON,
-    "key_type": Text("Type of the new key, if the role allows any."),
+    "key_type": Text("Type of the new key, if the role allows any.", options=("rsa", "ec", "ed25519", "mldsa")),
     "key_bits": Int("Key size in bits; 0 for the key type's default."),
 }
 _SIGN: Final[dict[str, Field]] = {**_COMMON, "csr": CSR_FIELD}
 _VERBATIM: Final[dict[str, Field]] = {
     **_SIGN,
-    "issuer_ref": Text("The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim."),
+    "issuer_ref": Text(
+        "The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim.", of="issuers", label="Issuer"
+    ),
     "key_usage": StringList("Key usages.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
     "ext_key_usage": StringList("Extended key usages, by name."),
     "ext_key_usage_oids": StringList("Extended key usages, by OID."),
@@ -313,8 +316,12 @@ _VERBATIM: Final[dict[str, Field]] = {
         "Whether to add basic constraints that mark the certificate as not a CA."
     ),
 }
-_ROLE_IN_BODY: Final[dict[str, Field]] = {"role": Text("A role, if the caller may also use sign-verbatim/<role>.")}
-_ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its ID or its name.")}
+_ROLE_IN_BODY: Final[dict[str, Field]] = {
+    "role": Text("A role, if the caller may also use sign-verbatim/<role>.", of="roles")
+}
+_ISSUER: Final[dict[str, Field]] = {
+    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", of="issuers", label="Issuer")
+}
 
 
 def _stores_certificate_or_lease(engine: PKIEngine, names: Mapping[str, str]) -> bool:
@@ -335,6 +342,9 @@ def _build_paths() -> Iterator[Path]:
             writes=_stores_certificate_or_lease,
             response_fields=responses.ISSUED,
             help="Generate a private key and issue a certificate.",
+            title="Issue a certificate",
+            shown_once=True,
+            topics=TOPICS,
         )
         yield Path(
             prefix + "sign/{role}",
@@ -344,6 +354,7 @@ def _build_paths() -> Iterator[Path]:
             writes=_stores_certificate_or_lease,
             response_fields=responses.SIGNED,
             help="Sign a CSR.",
+            topics=TOPICS,
         )
         for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
             yield Path(
@@ -354,6 +365,7 @@ def _build_paths() -> Iterator[Path]:
                 writes=_stores_certificate_or_lease,
                 response_fields=responses.SIGNED,
                 help="Sign a CSR verbatim.",
+                topics=TOPICS,
             )
 
 

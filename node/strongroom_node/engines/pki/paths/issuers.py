@@ -259,7 +259,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "issuer_ref": Text("`default`, or the issuer's id or name."),
+    "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer"),
     "issuer_name": Text("Name of the issuer."),
     "leaf_not_after_behavior": Text(
         "Behavior if a certificate would outlive the issuer: err, truncate, permit or always_enforce_err.",
@@ -273,7 +273,7 @@ _FIELDS: Final[dict[str, Field]] = {
     **ADDRESS_FIELDS,
 }
 _CONFIG_FIELDS: Final[dict[str, Field]] = {
-    "default": Text("ID or name of the default issuer."),
+    "default": Text("ID or name of the default issuer.", of="issuers"),
     "default_follows_latest_issuer": Bool("Whether each new issuer with a key becomes the default."),
 }
 
@@ -295,12 +295,15 @@ PATHS = (
         read=read_config,
         update=write_config,
         help="Read or set the default issuer.",
+        title="Default issuer",
     ),
     Path(
         "root/replace",
-        fields={"default": Text("The issuer that becomes the default.", default="next")},
+        fields={"default": Text("The issuer that becomes the default.", default="next", of="issuers")},
         update=write_config,
         help="Make the next root the default issuer.",
+        title="Switch to the next root",
+        button="Switch",
     ),
     Path("root", delete=delete_root, sudo=True, help="Delete all issuers and keys."),
 )

@@ -200,7 +200,12 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 KEY_FIELDS: Final[dict[str, Field]] = {
-    "key_type": Text("Type of the new key: rsa, ec, ed25519 or mldsa.", default="rsa", common=True),
+    "key_type": Text(
+        "Type of the new key: rsa, ec, ed25519 or mldsa.",
+        default="rsa",
+        common=True,
+        options=("rsa", "ec", "ed25519", "mldsa"),
+    ),
     "key_bits": Int("Key size in bits, or 44, 65 or 87 for mldsa; 0 for the key type's default.", default=0),
     "key_name": Text("Name of the key."),
     "external_key_ref": Text("For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` of sys/external-keys."),
@@ -218,17 +223,25 @@ PATHS = (
         update=generate,
         response_fields=responses.NEW_KEY,
         help="Generate a key, or with `kms` add an external one.",
+        title="Generate a key",
+        shown_once=True,
     ),
     Path(
         "keys/import",
-        fields={"key_name": Text("Name of the key."), "pem_bundle": Text("The private key in PEM.", secret=True)},
+        fields={
+            "key_name": Text("Name of the key."),
+            "pem_bundle": Text("The private key in PEM.", secret=True, syntax="file"),
+        },
         update=import_key,
         response_fields=responses.KEY,
         help="Import a key.",
     ),
     Path(
         "key/{key_ref}",
-        fields={"key_ref": Text("`default`, or the key's id or name."), "key_name": Text("Name of the key.")},
+        fields={
+            "key_ref": Text("`default`, or the key's id or name.", of="keys", label="Key"),
+            "key_name": Text("Name of the key."),
+        },
         read=read,
         update=rename,
         delete=delete,
@@ -237,9 +250,10 @@ PATHS = (
     ),
     Path(
         "config/keys",
-        fields={"default": Text("ID or name of the default key.")},
+        fields={"default": Text("ID or name of the default key.", of="keys")},
         read=read_config,
         update=write_config,
         help="Read or set the default key.",
+        title="Default key",
     ),
 )

@@ -208,11 +208,11 @@ def _prepare_crl(
 
 
 _COMMON: Final[dict[str, Field]] = {
-    "issuer_ref": Text("`default`, or the issuer's id or name."),
+    "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer"),
     "crl_number": Int("The list's number."),
     "delta_crl_base_number": Int("Number of the base CRL for a delta CRL; -1 for a complete CRL.", default=-1),
     "next_update": Text("Validity period of the CRL.", default="72h"),
-    "format": Text("pem, or der for base64-encoded DER.", default="pem"),
+    "format": Text("pem, or der for base64-encoded DER.", default="pem", options=("pem", "der")),
 }
 
 PATHS = (
@@ -226,6 +226,8 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.CRL,
         help="Combine the CRLs of several clusters.",
+        title="Combine CRLs",
+        offered_if=({"key_id": True},),
     ),
     Path(
         "issuer/{issuer_ref}/sign-revocation-list",
@@ -242,5 +244,7 @@ PATHS = (
         where=Where.ANY,
         response_fields=responses.CRL,
         help="Sign a CRL with arbitrary entries.",
+        title="Sign a CRL",
+        offered_if=({"key_id": True},),
     ),
 )

@@ -194,7 +194,7 @@ LEASE: Final = SecretType("pki", revoke=revoke_lease, is_local=True)
 
 _FIELDS: Final[dict[str, Field]] = {
     "serial_number": Text("Serial number of a stored certificate."),
-    "certificate": Text("The certificate in PEM, stored or not."),
+    "certificate": Text("The certificate in PEM, stored or not.", syntax="file"),
 }
 
 PATHS = (
@@ -208,7 +208,7 @@ PATHS = (
     ),
     Path(
         "revoke-with-key",
-        fields={**_FIELDS, "private_key": Text("The certificate's private key in PEM.", secret=True)},
+        fields={**_FIELDS, "private_key": Text("The certificate's private key in PEM.", secret=True, syntax="file")},
         update=revoke_with_key,
         response_fields=responses.REVOCATION,
         frees_storage=True,
@@ -216,7 +216,7 @@ PATHS = (
     ),
     Path(
         "issuer/{issuer_ref}/revoke",
-        fields={"issuer_ref": Text("`default`, or the issuer's id or name.")},
+        fields={"issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")},
         update=revoke_issuer,
         response_fields=responses.ISSUER,
         frees_storage=True,

@@ -7,6 +7,7 @@ import msgspec
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
+from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
@@ -149,7 +150,9 @@ def _parse_cn_validations(validations: tuple[str, ...]) -> tuple[str, ...]:
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the role."),
     "backend": Ignored("the mount is the one in the path"),
-    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", default="default"),
+    "issuer_ref": Text(
+        "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+    ),
     # --- names
     "allowed_domains": StringList("Domains that certificates may be issued for.", common=True),
     "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
@@ -173,7 +176,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "allowed_other_sans": StringList("Patterns for allowed otherName SANs, as <oid>;UTF8:<pattern>; * for all."),
     "allowed_serial_numbers": StringList("Patterns of serial numbers in the subject."),
     "serial_number_source": Text(
-        "Source of the subject's serial number: json-csr (the request, else the CSR) or json.", default="json-csr"
+        "Source of the subject's serial number: json-csr (the request, else the CSR) or json.",
+        default="json-csr",
+        options=("json-csr", "json"),
     ),
     "allowed_user_ids": StringList("Patterns of user IDs in the subject."),
     "use_csr_common_name": Bool("Whether to use the CSR's common name.", default=True),
@@ -197,7 +202,10 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     # --- keys and usages
     "key_type": Text(
-        "Key type: rsa, ec, ed25519, mldsa, or any to accept every type in CSRs.", default="rsa", common=True
+        "Key type: rsa, ec, ed25519, mldsa, or any to accept every type in CSRs.",
+        default="rsa",
+        common=True,
+        options=("rsa", "ec", "ed25519", "mldsa", "any"),
     ),
     "key_bits": Int("Size of generated keys, and minimum size of keys in CSRs, in bits; 0 for the default."),
     "signature_bits": Int("Hash size in bits for an RSA issuer's signatures; 0 for the default."),
@@ -233,5 +241,7 @@ _LIST_PATH, _ITEM_PATH = ROLES.paths(
     write=write,
     help="Create, read, update and delete roles.",
     list_help="List the names of roles.",
+    columns=("allowed_domains", "key_type", "max_ttl"),
+    topics=TOPICS,
 )
 PATHS = (_LIST_PATH, replace(_ITEM_PATH, patch=write))

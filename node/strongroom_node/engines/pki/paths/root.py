@@ -23,6 +23,7 @@ from strongroom_node.engines.pki.inventory import build_storage_entries, extract
 from strongroom_node.engines.pki.issuance import evaluate_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
 from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_warnings
+from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
 from strongroom_node.engines.pki.url_templates import expand_urls
@@ -189,8 +190,9 @@ _NEW_KEY: Final[dict[str, Field]] = {
         "`internal`, `exported` to return the private key once, `existing` to use the key of `key_ref`, or `kms` to "
         "use that of `external_key_ref`.",
         choices=_KINDS,
+        label="Private key",
     ),
-    "key_ref": Text("The key that is used: `default`, its ID or its name.", default="default"),
+    "key_ref": Text("The key that is used: `default`, its ID or its name.", default="default", of="keys", label="Key"),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
@@ -208,29 +210,48 @@ _CSR: Final[dict[str, Field]] = {
     "add_basic_constraints": Bool("Whether to add CA basic constraints to the CSR, which some signing CAs require."),
 }
 
+
+def _declare_root_path(pattern: str, *, title: str = "", unlisted: bool = False) -> Path:
+    return Path(
+        pattern,
+        fields=_ROOT,
+        update=generate_root,
+        response_fields=responses.ROOT,
+        help="Generate a root CA.",
+        title=title,
+        unlisted=unlisted,
+        shown_once=True,
+        topics=TOPICS,
+    )
+
+
+def _declare_csr_path(pattern: str, *, unlisted: bool = False) -> Path:
+    return Path(
+        pattern,
+        fields=_CSR,
+        update=generate_csr,
+        response_fields=responses.CSR,
+        help="Generate a CSR for an intermediate CA.",
+        title="Generate an intermediate CSR",
+        unlisted=unlisted,
+        shown_once=True,
+        topics=TOPICS,
+    )
+
+
 PATHS = (
-    *(
-        Path(pattern, fields=_ROOT, update=generate_root, response_fields=responses.ROOT, help="Generate a root CA.")
-        for pattern in ("root/generate/{exported}", "root/rotate/{exported}", "issuers/generate/root/{exported}")
-    ),
-    *(
-        Path(
-            pattern,
-            fields=_CSR,
-            update=generate_csr,
-            response_fields=responses.CSR,
-            help="Generate a CSR for an intermediate CA.",
-        )
-        for pattern in (
-            "intermediate/generate/{exported}",
-            "issuers/generate/intermediate/{exported}",
-        )
-    ),
+    _declare_root_path("root/generate/{exported}"),
+    _declare_root_path("root/rotate/{exported}", title="Generate the next root CA"),
+    _declare_root_path("issuers/generate/root/{exported}", unlisted=True),
+    _declare_csr_path("intermediate/generate/{exported}"),
+    _declare_csr_path("issuers/generate/intermediate/{exported}", unlisted=True),
     Path(
         _CROSS_SIGN,
         fields={**_CSR, "exported": Ignored("this path always uses the existing key of key_ref", default="existing")},
         update=generate_csr,
         response_fields=responses.CSR,
         help="Generate a CSR for an existing key, for another CA to cross-sign.",
+        title="Generate a CSR for cross-signing",
+        topics=TOPICS,
     ),
 )

@@ -188,9 +188,21 @@ _PAGE: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("certs", fields=_PAGE, list=list_certificates, help="List the stored certificates."),
-    Path("certs/detailed", fields=_PAGE, list=list_details, help="List the stored certificates with their details."),
-    Path("certs/revoked", fields=_PAGE, list=list_revoked, help="List the revoked certificates."),
+    Path("certs", fields=_PAGE, list=list_certificates, help="List the stored certificates.", title="Certificates"),
+    Path(
+        "certs/detailed",
+        fields=_PAGE,
+        list=list_details,
+        help="List the stored certificates with their details.",
+        title="Certificate details",
+    ),
+    Path(
+        "certs/revoked",
+        fields=_PAGE,
+        list=list_revoked,
+        help="List the revoked certificates.",
+        title="Revoked certificates",
+    ),
     Path(
         "inventory",
         fields={
@@ -199,7 +211,7 @@ PATHS = (
                 "Only certificates that expire before this time, such as 2030-01-31T00:00:00Z.", query=True
             ),
             "issuer": Text("Only certificates from this issuer.", query=True),
-            "role": Text("Only certificates from this role.", query=True),
+            "role": Text("Only certificates from this role.", query=True, of="roles"),
             "unreplaced": Bool(
                 "Only certificates that have not been replaced by a later one for the same names.", query=True
             ),
@@ -209,5 +221,6 @@ PATHS = (
         read=search,
         response_fields=responses.INVENTORY,
         help="Search the unexpired certificates.",
+        title="Unexpired certificates",
     ),
 )

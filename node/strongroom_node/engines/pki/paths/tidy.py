@@ -398,7 +398,14 @@ _AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("tidy", fields=_OPTIONS, update=handle_tidy, help="Delete expired certificates, issuers and ACME accounts."),
+    Path(
+        "tidy",
+        fields=_OPTIONS,
+        update=handle_tidy,
+        help="Delete expired certificates, issuers and ACME accounts.",
+        title="Tidy the mount",
+        topics={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
+    ),
     Path(
         "tidy-status",
         read=read_status,
@@ -406,7 +413,12 @@ PATHS = (
         help="Read the status of the latest tidy operation.",
     ),
     Path(
-        "tidy-cancel", update=cancel, response_fields=responses.TIDY_STATUS, help="Cancel the running tidy operation."
+        "tidy-cancel",
+        update=cancel,
+        response_fields=responses.TIDY_STATUS,
+        help="Cancel the running tidy operation.",
+        title="Cancel tidying",
+        button="Cancel tidying",
     ),
     Path(
         "config/auto-tidy",
@@ -414,5 +426,7 @@ PATHS = (
         read=read_auto_tidy,
         update=write_auto_tidy,
         help="Configure auto-tidy.",
+        title="Automatic tidying",
+        topics={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
     ),
 )

@@ -116,6 +116,7 @@ PATHS = (
         read=read_urls,
         update=write_urls,
         help="Configure the URLs that are encoded in certificates.",
+        title="URLs in certificates",
     ),
     Path(
         "config/cluster",
@@ -126,5 +127,6 @@ PATHS = (
         read=read_cluster,
         update=write_cluster,
         help="Configure the mount's external URLs.",
+        title="External URLs",
     ),
 )

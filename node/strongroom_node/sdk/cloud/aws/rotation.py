@@ -167,6 +167,7 @@ PATHS = (
         where=Where.ACTIVE,
         works_on_hold=False,
         help="Replace the configured access key with one that only this cluster knows.",
+        title="Rotate the root credentials",
     ),
 )
 

@@ -189,5 +189,6 @@ PATHS = (
         where=Where.ACTIVE,
         works_on_hold=False,
         help="Replace the configured client secret with one that only this cluster knows.",
+        title="Rotate the root credentials",
     ),
 )

@@ -39,6 +39,7 @@ CREDENTIAL_FIELDS: Final[Mapping[str, Field]] = {
         "Content of a service account's JSON key file. Default: the node's Application Default Credentials.",
         secret=True,
         max_length=KEY_FILE_CHARACTERS_MAX,
+        syntax="file",
     ),
     **root_schedule.FIELDS,
     "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
@@ -249,4 +250,5 @@ ROTATE_ROOT: Final = Path(
     response_fields={"private_key_id": Text("ID of the new key.")},
     works_on_hold=False,
     help="Replace the configured key with one that only this cluster knows.",
+    title="Rotate the root credentials",
 )

@@ -1,0 +1,41 @@
+"""The OpenAPI extensions from which the web UI builds its generated pages."""
+
+from typing import Any
+
+from strongroom_node.sdk.fields import DurationText, Field
+from strongroom_node.sdk.path import Path
+
+
+def describe_path(path: Path) -> dict[str, Any]:
+    """Return the extensions of a path item."""
+    return _name_extensions(
+        {
+            "title": path.title,
+            "button": path.button,
+            "topics": {title: patterns.split() for title, patterns in (path.topics or {}).items()},
+            "columns": path.columns,
+            "offered-if": path.offered_if,
+            "unlisted": path.unlisted,
+            "shown-once": path.shown_once,
+        }
+    )
+
+
+def describe_field(field: Field) -> dict[str, Any]:
+    """Return the extensions of a field's schema."""
+    return _name_extensions(
+        {
+            "of": field.of,
+            "common": field.common,
+            "base64": field.base64,
+            "comma-separated": field.is_comma_separated and field.schema.get("type") == "array",
+            "duration": isinstance(field, DurationText),
+            "label": field.label,
+            "options": field.options,
+            "syntax": field.syntax,
+        }
+    )
+
+
+def _name_extensions(hints: dict[str, Any]) -> dict[str, Any]:
+    return {f"x-strongroom-{name}": value for name, value in hints.items() if value}
