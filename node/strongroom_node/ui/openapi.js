@@ -10,8 +10,14 @@ const parentOf = (template) => template.slice(0, template.lastIndexOf("/"));
 /** Describe a field: its schema, plus `name`, `required`, and our extensions under shorter names. */
 export function describeField(name, schema, required, mountPath = "") {
 	const of = schema["x-strongroom-of"];
+	const display = schema["x-vault-displayAttrs"]; // from a plugin that is built with Vault's SDK
 	return {
 		...schema,
+		enum: schema.enum ?? schema["x-strongroom-options"],
+		label: schema["x-strongroom-label"] ?? display?.name,
+		topic: display?.group,
+		syntax: schema["x-strongroom-syntax"],
+		isDuration: Boolean(schema["x-strongroom-duration"]),
 		name,
 		required,
 		description: schema.description?.replaceAll("`", ""),
@@ -42,6 +48,7 @@ function describeEndpoint(document, mountPath, url, item) {
 		isParameter: true,
 		default: undefined,
 	}));
+	const declaredResponse = [...describeBody(item.get?.responses[200]), ...describeBody(item.post?.responses[200])];
 	return {
 		template: url.slice(1),
 		description: item.description.replaceAll("`", ""),
@@ -49,12 +56,15 @@ function describeEndpoint(document, mountPath, url, item) {
 		fields: inputs.filter(isUsable),
 		queryFields: describeParameters(item.get?.parameters).filter((field) => field.name !== "list" && isUsable(field)),
 		// A response field that has the name of an input is that input's value.
-		responseFields: [
-			...describeBody(item.get?.responses[200]),
-			...describeBody(item.post?.responses[200]),
-			...parameters,
-			...inputs,
-		],
+		responseFields: [...declaredResponse, ...parameters, ...inputs],
+		declaredResponse,
+		title: item["x-strongroom-title"],
+		button: item["x-strongroom-button"],
+		topics: item["x-strongroom-topics"],
+		columns: item["x-strongroom-columns"],
+		offeredIf: item["x-strongroom-offered-if"],
+		isUnlisted: Boolean(item["x-strongroom-unlisted"]),
+		isShownOnce: Boolean(item["x-strongroom-shown-once"]),
 		canList: Boolean(list),
 		canRead: Boolean(item.get) && !list?.required,
 		canWrite: Boolean(item.post),
@@ -130,7 +140,7 @@ const repeatsField = ({ type, canDelete, template }, item) =>
 	item.responseFields.some(({ name }) => template.endsWith(`}/${name.replaceAll("_", "-")}`));
 
 // Unauthenticated paths are those of protocols: logins, ACME, OCSP. Programs call them, not people.
-const isForPeople = (endpoint) => !endpoint.isPublic || endpoint.canList;
+const isForPeople = (endpoint) => !endpoint.isUnlisted && (!endpoint.isPublic || endpoint.canList);
 
 // `sign/{name}/{algorithm}` only moves a field of `sign/{name}` into the URL.
 function isVariant(endpoint, endpoints) {
@@ -146,6 +156,12 @@ function isVariant(endpoint, endpoints) {
 	);
 }
 
+const normalize = (template) => template.replace(/\{\w+\}/g, "{}");
+const isBelowItem = (endpoint, endpoints) =>
+	endpoints.some(
+		({ type, template }) => type === "item" && normalize(endpoint.template).startsWith(`${normalize(template)}/`),
+	);
+
 /** Return `{endpoint, parameter}` for each endpoint that acts on an item: those below it, and those that refer to its list. */
 export function listRelated(item, endpoints) {
 	const related = endpoints.filter((each) => each !== item && isForPeople(each) && !isVariant(each, endpoints));
@@ -153,15 +169,16 @@ export function listRelated(item, endpoints) {
 		if (endpoint.template.startsWith(`${item.template}/`)) {
 			return repeatsField(endpoint, item) ? [] : { endpoint, parameter: item.parameters.at(-1).name, isBelow: true };
 		}
-		const reference = endpoint.parameters.find(({ of }) => of === item.list.template);
-		return reference && endpoint.type !== "item" ? { endpoint, parameter: reference.name } : [];
+		const reference = endpoint.parameters.findLast(({ of }) => of === item.list.template);
+		// What is below another item belongs to that one, such as `issuer/{issuer_ref}/issue/{role}`.
+		return reference && !endpoint.list && !isBelowItem(endpoint, endpoints)
+			? { endpoint, parameter: reference.name }
+			: [];
 	});
 }
 
 /** Return the endpoints for a mount's overview: all but items and what is below them. */
 export function listTopLevel(endpoints) {
-	const normalize = (template) => template.replace(/\{\w+\}/g, "{}");
-	const items = endpoints.filter(({ type }) => type === "item");
 	const isAlias = (list) =>
 		!list.item && endpoints.some((other) => other.item && `${other.template}s` === list.template);
 	return endpoints.filter(
@@ -170,6 +187,6 @@ export function listTopLevel(endpoints) {
 			isForPeople(endpoint) &&
 			!isVariant(endpoint, endpoints) &&
 			!(endpoint.canList && isAlias(endpoint)) &&
-			!items.some((item) => normalize(endpoint.template).startsWith(`${normalize(item.template)}/`)),
+			!isBelowItem(endpoint, endpoints),
 	);
 }

@@ -1,7 +1,7 @@
 // What a name or an ID can refer to. A source lists the candidates, once for each page that is opened.
 
 import { list, loadCapabilities } from "./api.js";
-import { catalog } from "./catalog.js";
+import { catalog, findMount } from "./catalog.js";
 import { redraw } from "./render.js";
 
 /** @typedef {{value: string, name: string, detail?: string}} Choice */
@@ -11,7 +11,8 @@ import { redraw } from "./render.js";
  */
 
 const PAGE_NAMES = 5000;
-const NAME_KEYS = ["name", "method_name", "issuer_name", "key_name", "common_name"];
+/** The fields that hold the name of something with an ID. */
+export const NAME_KEYS = ["name", "method_name", "issuer_name", "key_name", "common_name"];
 const cache = new Map();
 
 /** Drop the cached lists, as after creating something that a picker on the same page offers. */
@@ -83,6 +84,20 @@ export const MFA_METHODS = listSource("identity/mfa/method", "MFA method", {
 });
 /** Describe the auth mounts, by their accessors. */
 export const authAccessorSource = () => mountSource("accessor", (mount) => mount.isAuth);
+
+/**
+ * Return the source of a declared reference, from the path of its list.
+ * @returns {Source}
+ */
+export function findSource(path) {
+	const known = [POLICIES, PASSWORD_POLICIES, ENTITIES, GROUPS, MFA_METHODS].find(({ key }) => key === path);
+	if (known) return known;
+	if (path === "sys/auth") return authAccessorSource();
+	if (path.startsWith("sys/")) return listSource(path, "name", { target: null });
+	const mount = findMount(path);
+	const noun = path.match(/\/(issuer|key)s$/)?.[1];
+	return noun && ["pki", "ssh"].includes(mount?.type) ? issuerSource(mount.path, noun) : listSource(path, "name");
+}
 
 /**
  * Return the choices of a source, and start loading them if necessary. `isKnown` is false while they load, and if the

@@ -6,18 +6,36 @@ import { h, redraw } from "../render.js";
 import { currentNamespace, link } from "../router.js";
 import { Button, Icon, Notice } from "./basics.js";
 import { Empty } from "./page.js";
-import { Table } from "./table.js";
+import { sortRows, Table } from "./table.js";
 
 const PAGE_NAMES = 200;
 const SCAN_NAMES = 5000; // per request while a filter needs all names
 
 /**
  * Load the first page of the list at `path`, and return its view. `target(name)` is a name's route or null, `empty` the
- * view of an empty list, and `columns(info)` returns further columns, given the list's `key_info`.
- * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, query?: object, icon?: string, empty?: () => any, columns?: (info: object) => object[]}} options
+ * view of an empty list, and `columns(info, isSmall)` returns further columns, given the list's `key_info` and whether one
+ * page has all names. `prepare(names)` loads what their rows need. `actions(selection, labels)` draws the buttons for the
+ * checked rows, which are among those that pass `isSelectable`.
+ * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, query?: object, icon?: string, empty?: () => any, columns?: (info: object, isSmall: boolean) => object[], nameOf?: (name: string, info?: object) => string, pageSize?: number, prepare?: (names: string[]) => Promise<unknown>, isSelectable?: (name: string) => boolean, actions?: (selection: Set<string>, labels: string[]) => any}} options
  */
-export async function openNameList({ path, signal, target, query, icon, empty, columns = () => [] }) {
-	const state = { names: new Set(), info: {}, last: "", isComplete: false, filter: "", shown: PAGE_NAMES, error: "" };
+export async function openNameList({ columns = () => [], nameOf = (name) => name, pageSize = PAGE_NAMES, ...options }) {
+	const { path, signal, target, query, icon, empty } = options;
+	const state = {
+		...options,
+		pageSize,
+		names: new Set(),
+		info: {},
+		last: "",
+		isComplete: false,
+		filter: "",
+		shown: pageSize,
+		error: "",
+		order: {},
+		selection: new Set(),
+		prepared: new Set(),
+		labelOf: (name) => nameOf(name, state.info[name]),
+	};
+	const needsAll = () => Boolean(state.filter || state.order.column);
 	async function loadPage(limit) {
 		const { keys, key_info: info } = await list(path, { after: state.last, limit }, signal);
 		const count = state.names.size;
@@ -31,8 +49,8 @@ export async function openNameList({ path, signal, target, query, icon, empty, c
 		if (state.isLoading) return;
 		Object.assign(state, { isLoading: true, error: "" });
 		try {
-			while (!state.isComplete && (state.filter || state.names.size < state.shown)) {
-				await loadPage(state.filter ? SCAN_NAMES : PAGE_NAMES);
+			while (!state.isComplete && (needsAll() || state.names.size < state.shown)) {
+				await loadPage(needsAll() ? SCAN_NAMES : pageSize);
 				redraw();
 			}
 		} catch (error) {
@@ -41,22 +59,48 @@ export async function openNameList({ path, signal, target, query, icon, empty, c
 		state.isLoading = false;
 	}
 	const update = (changes) => Object.assign(state, changes) && loadMissing();
-	await loadPage(PAGE_NAMES);
+	await loadPage(pageSize);
+	await prepareRows(state, [...state.names].slice(0, pageSize));
 	const NameCell = (name) =>
 		h(
 			target(name) ? "a" : "span",
 			{ class: "entry mono", href: target(name) && link(target(name), query) },
 			Icon(name.endsWith("/") ? "folder" : icon),
-			name,
+			state.labelOf(name),
 		);
-	return () =>
-		state.names.size ? NameList(state, update, [{ title: "Name", cell: NameCell }, ...columns(state.info)]) : empty();
+	return () => {
+		if (!state.names.size) return empty();
+		const isSmall = state.isComplete && state.names.size <= pageSize;
+		return NameList(state, update, [
+			{ title: "Name", cell: NameCell, sortBy: state.labelOf },
+			...columns(state.info, isSmall),
+		]);
+	};
+}
+
+// One batch is in flight at a time, so typing in the filter does not load the rows of every prefix.
+async function prepareRows(state, names) {
+	const missing = names.filter((name) => !state.prepared.has(name));
+	if (!state.prepare || state.isPreparing || state.error || !missing.length) return;
+	state.isPreparing = true;
+	try {
+		await state.prepare(missing);
+		for (const name of missing) state.prepared.add(name);
+	} catch (error) {
+		state.error = error.message;
+	}
+	state.isPreparing = false;
+	redraw();
 }
 
 function NameList(state, update, columns) {
+	const { order, selection, labelOf, isSelectable } = state;
 	const filter = state.filter.toLowerCase();
-	const matches = [...state.names].filter((name) => name.toLowerCase().includes(filter));
-	const rows = matches.slice(0, state.shown);
+	const matches = [...state.names].filter((name) => `${name}\n${labelOf(name)}`.toLowerCase().includes(filter));
+	const rows = sortRows(matches, columns, order).slice(0, state.shown);
+	if (order.column && !state.isComplete && !state.error) update({});
+	prepareRows(state, rows);
+	const selectable = isSelectable && rows.some(isSelectable) ? { selection, isSelectable, nameOf: labelOf } : {};
 	const hasMore = matches.length > rows.length || (!state.isComplete && !filter);
 	const count = filter ? pluralize(matches.length, "match", "matches") : pluralize(matches.length, "name");
 	return h(
@@ -71,12 +115,19 @@ function NameList(state, update, columns) {
 				"aria-label": "Filter",
 				placeholder: "Filter",
 				value: state.filter,
-				oninput: (event) => update({ filter: event.target.value, shown: PAGE_NAMES }),
+				oninput: (event) => update({ filter: event.target.value, shown: state.pageSize }),
 			}),
-			h("p", { class: "muted" }, state.isComplete ? count : `${count} so far`),
+			selection.size
+				? h(
+						"div",
+						null,
+						h("p", { class: "muted" }, `${selection.size} selected`),
+						state.actions(selection, [...selection].map(labelOf)),
+					)
+				: h("p", { class: "muted" }, state.isComplete ? count : `${count} so far`),
 		),
 		state.error && Notice("danger", state.error),
-		rows.length > 0 && Table({ label: "Names", columns, rows, key: (name) => name }),
+		rows.length > 0 && Table({ label: "Names", columns, rows, key: (name) => name, order, ...selectable }),
 		!rows.length &&
 			state.isComplete &&
 			Empty({ icon: "search", title: "No matches", text: "No name in this list contains the filter." }),
@@ -84,7 +135,7 @@ function NameList(state, update, columns) {
 			h(
 				"div",
 				null,
-				Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + PAGE_NAMES }) }, "Show more"),
+				Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + state.pageSize }) }, "Show more"),
 			),
 	);
 }

@@ -3,10 +3,13 @@
 import { isObject } from "../diff.js";
 import { decodeBase64, isEmpty } from "../field_values.js";
 import { formatDuration, formatLabel, formatTime, formatValue } from "../format.js";
+import { findSource, POLICIES } from "../references.js";
 import { h } from "../render.js";
 import { Button, Notice } from "./basics.js";
+import { CodeView } from "./code_editor.js";
 import { download } from "./files.js";
 import { Time } from "./page.js";
+import { References } from "./picker.js";
 import { SecretValue } from "./secret_value.js";
 import { copyText } from "./status.js";
 import { Properties } from "./table.js";
@@ -14,18 +17,20 @@ import { Properties } from "./table.js";
 const TIMESTAMP = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 const COPY_FROM_LENGTH = 20;
 const COLLAPSE_FROM = 4;
+const CELL_ITEMS_MAX = 3;
 
 const hasText = (value) =>
 	typeof value === "string"
 		? value !== "" && !TIMESTAMP.test(value)
 		: (isObject(value) || Array.isArray(value)) && Object.values(value).some(hasText);
+const spell = (name) => name.replaceAll("_", " ");
 const isPEM = (value) => typeof value === "string" && value.startsWith("-----BEGIN");
 
 const DownloadButton = (name, text) =>
 	Button({
 		kind: "quiet",
 		icon: "download",
-		label: `Download ${name}`,
+		label: `Download ${spell(name)}`,
 		onclick: () => download(`${name}.pem`, `${text.trim()}\n`),
 	});
 
@@ -46,8 +51,44 @@ function Text(name, text) {
 		content,
 		isPEM(text) && DownloadButton(name, text),
 		text.length >= COPY_FROM_LENGTH &&
-			Button({ kind: "quiet", icon: "copy", label: `Copy ${name}`, onclick: () => copyText(text, name) }),
+			Button({ kind: "quiet", icon: "copy", label: `Copy ${spell(name)}`, onclick: () => copyText(text, spell(name)) }),
 	);
+}
+
+const splitReferences = (field, value) =>
+	Array.isArray(value)
+		? value
+		: field.type === "string" && field.of === POLICIES.key
+			? value.split(/\s*,\s*/)
+			: [value];
+
+/** Return the declaration of a response's field. An input of the same name adds how to show it. */
+export function findField(fields, name) {
+	const [field, ...others] = fields.filter((candidate) => candidate.name === name);
+	const input = others.findLast((other) => !other.isParameter);
+	if (field?.isParameter) return { ...field, of: null };
+	return (
+		field && {
+			...field,
+			of: field.of ?? input?.of,
+			label: field.label ?? input?.label,
+			syntax: field.syntax ?? input?.syntax,
+		}
+	);
+}
+
+/** Draw a value in brief, for a list. */
+export function Cell(field, value) {
+	if (Array.isArray(value) && value.length > CELL_ITEMS_MAX)
+		return h(
+			"div",
+			{ class: "row" },
+			Cell(field, value.slice(0, CELL_ITEMS_MAX)),
+			h("span", { class: "muted" }, `+${value.length - CELL_ITEMS_MAX}`),
+		);
+	if (isEmpty(value) || value === 0) return h("span", { class: "muted" }, "–");
+	if (typeof value !== "string" || field.of || field.isSecret) return Value(field.name, value, field);
+	return TIMESTAMP.test(value) ? Time(value) : value;
 }
 
 /** Draw one value. `field` is its declaration, if there is one. */
@@ -56,16 +97,19 @@ export function Value(name, value, field) {
 	if (field ? field.isSecret : hasText(value)) {
 		const text = field?.isBase64 && decodeBase64(value);
 		return [
-			h("div", { class: "value" }, SecretValue(name, value), isPEM(value) && DownloadButton(name, value)),
+			h("div", { class: "value" }, SecretValue(spell(name), value, name), isPEM(value) && DownloadButton(name, value)),
 			text &&
 				h(
 					"div",
 					{ class: "value labelled" },
 					h("span", { class: "help" }, "Decoded"),
-					SecretValue(`decoded ${name}`, text),
+					SecretValue(`decoded ${spell(name)}`, text),
 				),
 		];
 	}
+	if (field?.of && hasText(value)) return References(findSource(field.of), splitReferences(field, value));
+	if (["sql", "hcl", "json"].includes(field?.syntax) && [value].flat().every((item) => typeof item === "string"))
+		return CodeView([value].flat().join("\n"), field.syntax);
 	if (typeof value === "boolean") return value ? "Yes" : "No";
 	if (typeof value === "number" && field?.format === "seconds") return value ? formatDuration(value) : "0";
 	if (typeof value === "number" && field?.format === "unix-time") return Moment(value * 1000);
@@ -88,7 +132,7 @@ export function Value(name, value, field) {
 	if (!isObject(value)) return formatValue(value);
 	return Properties(
 		Object.entries(value).map(([key, item]) => [
-			key,
+			h("code", null, key),
 			Value(key, item, { format: field?.additionalProperties?.format }),
 		]),
 	);
@@ -98,7 +142,7 @@ export function Value(name, value, field) {
 export function Record(data, fields) {
 	const order = (name) => fields.findIndex((field) => field.name === name) >>> 0;
 	const rows = Object.entries(data)
-		.map(([name, value]) => ({ name, value, field: fields.find((field) => field.name === name) }))
+		.map(([name, value]) => ({ name, value, field: findField(fields, name) }))
 		.filter(({ field }) => !field?.deprecated)
 		.sort((a, b) => order(a.name) - order(b.name));
 	const unset = rows.filter(({ value, field }) => isEmpty(value) || (!value && !field?.default));
@@ -106,7 +150,7 @@ export function Record(data, fields) {
 	const List = (shown) =>
 		Properties(
 			shown.map(({ name, value, field }) => [
-				h("span", { title: field?.description }, formatLabel(name)),
+				h("span", { title: field?.description }, field?.label ?? formatLabel(name)),
 				Value(name, value, field),
 			]),
 		);
@@ -134,6 +178,14 @@ const ENVELOPE_FIELDS = [
 	].map((name) => ({ name })),
 ];
 
+/** Return the secret values of a response by their labels, as `Result` shows them. */
+export const listSecretValues = (body, fields) =>
+	Object.entries({ ...body.data, ...body.auth, ...body.wrap_info })
+		// A QR code is scanned, not copied.
+		.filter(([name, value]) => name !== "barcode" && typeof value === "string" && value)
+		.filter(([name]) => findField([...fields, ...ENVELOPE_FIELDS], name)?.isSecret)
+		.map(([name, value]) => ({ label: formatLabel(`the ${name}`).slice(4), value }));
+
 /** Draw a whole response: its warnings, data, lease and token. */
 export function Result(body, fields) {
 	const { lease_id, lease_duration, renewable } = body;
@@ -145,6 +197,6 @@ export function Result(body, fields) {
 	};
 	return [
 		body.warnings?.map((warning) => Notice("warning", warning)),
-		isEmpty(data) ? Notice("ok", "Done.") : Record(data, [...fields, ...ENVELOPE_FIELDS]),
+		isEmpty(data) ? Notice("ok", "The request succeeded.") : Record(data, [...fields, ...ENVELOPE_FIELDS]),
 	];
 }

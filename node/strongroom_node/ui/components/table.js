@@ -53,9 +53,9 @@ function Checkbox(label, selection, keys) {
  * buttons, and `number` aligns right. `key(row)` identifies a row. The table changes two objects that the page keeps:
  * `order` when the user sorts by a column with `sortBy`, and `selection`, which has the keys of the checked rows.
  * `limit` applies after sorting.
- * @param {{label: string, columns: any[], rows: any[], key?: (row: any) => unknown, order?: Order, selection?: Set<any>, nameOf?: (row: any) => unknown, limit?: number}} options
+ * @param {{label: string, columns: any[], rows: any[], key?: (row: any) => unknown, order?: Order, selection?: Set<any>, nameOf?: (row: any) => unknown, isSelectable?: (row: any) => boolean, limit?: number}} options
  */
-export function Table({ label, columns, rows, key, order, selection, nameOf = key, limit }) {
+export function Table({ label, columns, rows, key, order, selection, nameOf = key, isSelectable = () => true, limit }) {
 	const shown = columns.filter(Boolean);
 	const visible = sortRows(rows, shown, order).slice(0, limit);
 	const Cell = (row, column, index) =>
@@ -73,7 +73,8 @@ export function Table({ label, columns, rows, key, order, selection, nameOf = ke
 			h(
 				"tr",
 				null,
-				selection && h("td", { class: "select" }, Checkbox("Select all", selection, visible.map(key))),
+				selection &&
+					h("td", { class: "select" }, Checkbox("Select all", selection, visible.filter(isSelectable).map(key))),
 				shown.map((column) => Heading(column, order)),
 			),
 		),
@@ -84,7 +85,8 @@ export function Table({ label, columns, rows, key, order, selection, nameOf = ke
 				h(
 					"tr",
 					{ key: key?.(row) },
-					selection && h("td", { class: "select" }, Checkbox(`Select ${nameOf(row)}`, selection, [key(row)])),
+					selection &&
+						h("td", { class: "select" }, isSelectable(row) && Checkbox(`Select ${nameOf(row)}`, selection, [key(row)])),
 					shown.map((column, index) => Cell(row, column, index)),
 				),
 			),

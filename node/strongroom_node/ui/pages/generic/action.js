@@ -6,12 +6,14 @@ import { createForm } from "../../components/form.js";
 import { Failure, Page, Section } from "../../components/page.js";
 import { Result } from "../../components/record.js";
 import { maskAll } from "../../components/secret_value.js";
+import { createShownOnce } from "../../components/shown_once.js";
 import { announce } from "../../components/status.js";
 import { OPERATIONS } from "../../copy_as.js";
 import { fillTemplate } from "../../openapi.js";
 import { h } from "../../render.js";
-import { buildCrumbs, formatTitle, isAllowed, listSecrets } from "./common.js";
+import { buildCrumbs, holdSecrets, isAllowed, listSecrets } from "./common.js";
 import { navigate } from "./routes.js";
+import { formatButton, formatTitle } from "./titles.js";
 
 // Vault's names for operations that destroy something or cannot be reverted.
 const IRREVERSIBLE = /\b(revoke|destroy|trim|tidy(?!-)|merge|batch-delete|rotate-root|replace)\b/;
@@ -26,7 +28,12 @@ function listMethods({ canRead, canWrite, fields, queryFields }) {
 export async function openAction(page) {
 	const { endpoint, values, mount, path } = page;
 	const open = endpoint.parameters.filter(({ name }) => !values[name]);
-	const header = { title: formatTitle(endpoint, mount.path), summary: endpoint.description, crumbs: buildCrumbs(page) };
+	const title = formatTitle(endpoint, mount.path);
+	const header = {
+		title,
+		summary: endpoint.description !== `${title}.` && endpoint.description,
+		crumbs: buildCrumbs(page),
+	};
 	if (endpoint.type === "list") {
 		const form = createForm({
 			fields: open,
@@ -38,7 +45,7 @@ export async function openAction(page) {
 	const methods = listMethods(endpoint);
 	const allowed = methods.filter((method) => open.length || isAllowed(can, endpoint, path, OPERATIONS[method]));
 	if (!allowed.length) return () => Page(header, Failure({ status: 403, request: { method: methods[0], path } }));
-	const state = { response: null, count: 0 };
+	const state = { response: null, count: 0, once: createShownOnce(page) };
 	const operations = allowed.map((method) => createOperation(page, method, open, state));
 	const requests = () => operations.map((operation) => operation.describe());
 	return () =>
@@ -49,7 +56,7 @@ export async function openAction(page) {
 				h(
 					"div",
 					{ key: state.count, oncreate: (element) => element.scrollIntoView({ block: "nearest" }) },
-					Section({ title: "Result" }, Result(state.response, endpoint.responseFields)),
+					Section({ title: "Result" }, state.once.view(), Result(state.response, endpoint.responseFields)),
 				),
 		);
 }
@@ -57,7 +64,7 @@ export async function openAction(page) {
 function createOperation({ endpoint, values, mount }, method, open, state) {
 	const inputs = { GET: endpoint.queryFields, POST: endpoint.fields, DELETE: [] }[method];
 	const isIrreversible = method === "DELETE" || IRREVERSIBLE.test(endpoint.template.slice(mount.path.length));
-	const text = { GET: endpoint.hasSideEffects ? "Generate" : "Read", POST: "Submit", DELETE: "Delete" }[method];
+	const text = method === "GET" && listMethods(endpoint).length > 1 ? "Read" : formatButton(endpoint);
 	function buildRequest(changes) {
 		const fields = Object.fromEntries(
 			Object.entries(changes).filter(([key]) => !open.some(({ name }) => name === key)),
@@ -77,19 +84,21 @@ function createOperation({ endpoint, values, mount }, method, open, state) {
 		const confirmation = {
 			title,
 			text: `${endpoint.description} (${request.path})`,
-			action: "Continue",
+			action: text,
 			name: request.path.split("/").at(-1),
 			run() {},
 		};
+		if (!(await state.once.confirmDiscard())) return;
 		if (isIrreversible && !(await confirmAction(confirmation))) return;
 		state.response = null;
 		const response = await send({ ...request, isExact: true }); // an unwrapped secret has any numbers
 		if (!response) throw new Error(`Nothing exists at ${request.path}.`);
 		maskAll();
 		Object.assign(state, { response, count: state.count + 1 });
-		announce("Done.");
+		holdSecrets(state.once, endpoint, response);
+		announce(`${formatTitle(endpoint, mount.path)}: completed.`);
 	}
-	const form = createForm({ fields: [...open, ...inputs], submit, id: method.toLowerCase() });
+	const form = createForm({ fields: [...open, ...inputs], submit, id: method.toLowerCase(), topics: endpoint.topics });
 	return {
 		describe: () => buildRequest(form.readChanges()),
 		view: (index) => form.view({ text, kind: isIrreversible ? "danger" : index ? "" : "primary" }),

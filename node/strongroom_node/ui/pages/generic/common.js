@@ -1,38 +1,21 @@
-// What the generic pages share: titles, breadcrumbs, capabilities and links to endpoints.
+// What the generic pages share: breadcrumbs, capabilities and links to endpoints.
 
 import { Icon } from "../../components/basics.js";
 import { splitCrumbs } from "../../components/page.js";
-import { formatLabel } from "../../format.js";
-import { matchEndpoint } from "../../openapi.js";
+import { listSecretValues } from "../../components/record.js";
+import { fillTemplate, listTopLevel, matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
+import { session } from "../../session.js";
 import { buildQuery, link } from "./routes.js";
-
-/** Name an endpoint after the literal segments of its template that follow `base`. */
-export function formatTitle({ template, type }, base) {
-	const words = template
-		.slice(template.startsWith(base) ? base.length : 0)
-		.replace(/\/?\{\w+\}/g, "")
-		.replace(/^\//, "");
-	if (words === "config") return type === "list" ? "Connections" : "Configuration";
-	if (type === "list") return formatLabel(words.replace(/^config\//, "").replace(/\/(id|name)$/, " by $1"));
-	return formatLabel(words.replace(/^config\/(?!rotate)(.+)/, "$1 settings"));
-}
-
-/** Return the singular noun for the items of a list: `role` for `roles` or `role`. */
-export function formatNoun(list) {
-	const [last, previous] = list.template.split("/").reverse();
-	const word = ["id", "name", "password"].includes(last) ? previous : last === "config" ? "connection" : last;
-	return formatLabel(`the ${word.replace(/ies$/, "y").replace(/(?<![as]|st)s$/, "")}`).slice(4);
-}
 
 export function buildCrumbs({ mount, path, endpoints }) {
 	const findTarget = (prefix) => {
 		const endpoint = matchEndpoint(endpoints, prefix)?.endpoint;
-		if (prefix.includes("{") || prefix === path) return null;
+		if (prefix === path) return null;
 		if (endpoint?.canList) return prefix;
 		return endpoint?.type === "item" ? prefix.replace(/\/$/, "") : null;
 	};
-	return splitCrumbs(mount.path, path).map(([text, prefix], index) => [
+	return splitCrumbs(mount.path, path.replace(/\{.*/, "")).map(([text, prefix], index) => [
 		text,
 		index ? findTarget(prefix) : prefix,
 		buildQuery(),
@@ -57,6 +40,40 @@ export function canOpen(can, endpoint, path) {
 	return Object.keys(offered).some(
 		(name) => offered[name] && isAllowed(can, endpoint, formatTarget(endpoint, path), name),
 	);
+}
+
+/** Return whether an action suits the item with `data`, and the token. What the token may not read is assumed to suit. */
+export function isOffered({ offeredIf }, data) {
+	function holds([name, wanted]) {
+		const record = name.startsWith("token.") ? session.token : data;
+		const value = record?.[name.replace("token.", "")];
+		return !record || (Array.isArray(wanted) ? wanted.includes(value) : Boolean(value) === wanted);
+	}
+	return offeredIf?.some((condition) => Object.entries(condition).every(holds)) ?? true;
+}
+
+/** Return the endpoint that creates the items of a list. If the server assigns IDs, it is the list or its parent. */
+export function findCreator(endpoint, endpoints) {
+	const { item, template } = endpoint;
+	if (endpoint.canWrite && endpoint.type === "action") return endpoint;
+	if (template.endsWith("/id")) return endpoints.find((other) => other.canWrite && `${other.template}/id` === template);
+	return item?.canWrite && !/(_ref|^keyid)$/.test(item.parameters.at(-1).name) ? item : undefined;
+}
+
+export const canCreate = (can, creator, path) =>
+	creator && isAllowed(can, creator, path, creator.needsCreate ? "create" : "update");
+
+/** Return the actions that fill a list without a form of its own, such as `keys/import`. */
+export const listStarters = (list, endpoints) =>
+	listTopLevel(endpoints).filter(({ template, canWrite }) => canWrite && template.startsWith(`${list.template}/`));
+
+export const formatItemPath = (item, values, name) =>
+	item && fillTemplate(item.template, { ...values, [item.parameters.at(-1).name]: name });
+
+/** Make the page ask before the user leaves without the secrets of a response that cannot be read again. */
+export function holdSecrets(once, endpoint, response) {
+	const secrets = endpoint.isShownOnce || response.lease_id ? listSecretValues(response, endpoint.responseFields) : [];
+	once.hold(new Intl.ListFormat("en").format(secrets.map(({ label }) => label)), ...secrets.map(({ value }) => value));
 }
 
 export const listSecrets = (fields) => fields.filter((field) => field.isSecret).map((field) => field.name);

@@ -5,14 +5,16 @@ import { Button, Notice } from "../../components/basics.js";
 import { createForm } from "../../components/form.js";
 import { Page, Section } from "../../components/page.js";
 import { Result } from "../../components/record.js";
+import { createShownOnce } from "../../components/shown_once.js";
 import { announce } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
 import { formatField, isEmpty, parseField } from "../../field_values.js";
 import { fillTemplate, matchEndpoint } from "../../openapi.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
-import { buildCrumbs, formatNoun, formatTitle, isAllowed, listSecrets } from "./common.js";
+import { buildCrumbs, holdSecrets, isAllowed, listSecrets } from "./common.js";
 import { findEditor, pickWritable, readRecord } from "./record.js";
 import { link, navigate } from "./routes.js";
+import { formatItemName, formatNoun, formatTitle } from "./titles.js";
 
 export async function openEditor(page) {
 	const { endpoint, endpoints, values, mount } = page;
@@ -27,6 +29,7 @@ export async function openEditor(page) {
 		before: pickWritable(data, target.fields),
 		isNew: open.length > 0 || (isReadable && !data),
 	};
+	const once = createShownOnce(page);
 	let result = null;
 	async function submit(changes) {
 		const request = buildRequest(edit, changes);
@@ -36,6 +39,7 @@ export async function openEditor(page) {
 		const response = await save(edit, request);
 		// Some secrets are returned only once, such as the seed of a TOTP key.
 		const hasNews = Object.keys(response.data ?? {}).some((key) => !(key in (response.stored ?? {})));
+		if (hasNews) holdSecrets(once, target, response);
 		if (hasNews) result = { response, path: request.recordPath };
 		else if (!page.signal.aborted) navigate(request.recordPath);
 	}
@@ -43,10 +47,14 @@ export async function openEditor(page) {
 		...open.map((field) => ({ ...field, of: null })),
 		...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name)),
 	];
-	const form = createForm({ fields, values: edit.before ?? {}, submit });
+	const form = createForm({ fields, values: edit.before ?? {}, submit, topics: target.topics });
 	page.guard(form.isDirty);
 	const noun = endpoint.list ? formatNoun(endpoint.list) : formatTitle(endpoint, mount.path);
-	const title = !endpoint.list ? noun : edit.isNew ? `Create ${noun}` : `Edit ${Object.values(values).at(-1)}`;
+	const title = !endpoint.list
+		? noun
+		: edit.isNew
+			? `Create ${noun}`
+			: `Edit ${formatItemName(endpoint.list, Object.values(values).at(-1), data)}`;
 	const back = open.length ? `${fillTemplate(endpoint.list.template, values)}/` : path;
 	const requests = () => [{ label: "Save", ...buildRequest(edit, form.readChanges()) }];
 	return () =>
@@ -58,6 +66,7 @@ export async function openEditor(page) {
 			result
 				? Section(
 						{ title: "Saved", actions: Button({ kind: "primary", href: link(result.path) }, "Continue") },
+						once.view(),
 						Result(result.response, target.responseFields),
 					)
 				: form.view({ text: edit.isNew && endpoint.list ? "Create" : "Save" }, Button({ href: link(back) }, "Cancel")),

@@ -7,7 +7,8 @@ import { SYSTEM_TOOLS } from "../registry.js";
 import { openAction } from "./action.js";
 import { buildCrumbs } from "./common.js";
 import { openEditor } from "./editor.js";
-import { openList, openOverview } from "./overview.js";
+import { openList } from "./list.js";
+import { openOverview } from "./overview.js";
 import { openRecord } from "./record.js";
 
 export default async function openGeneric(page) {

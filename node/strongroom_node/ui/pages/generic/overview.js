@@ -1,34 +1,27 @@
-// A mount's overview, and the page of one list.
+// A mount's overview: its lists, its settings and its actions.
 
 import { list, loadCapabilities } from "../../api.js";
 import { Button, Icon } from "../../components/basics.js";
-import { GrantedPaths, loadGrantedPaths, openNameList } from "../../components/name_list.js";
+import { GrantedPaths, loadGrantedPaths } from "../../components/name_list.js";
 import { Empty, Page, Section } from "../../components/page.js";
-import { Value } from "../../components/record.js";
-import { formatCLI } from "../../copy_as.js";
-import { formatLabel } from "../../format.js";
-import { fillTemplate, listTopLevel, matchEndpoint } from "../../openapi.js";
+import { listTopLevel, matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
-import { buildCrumbs, canOpen, EndpointLinks, formatNoun, formatTarget, formatTitle, isAllowed } from "./common.js";
-import { buildQuery, link } from "./routes.js";
+import {
+	canCreate,
+	canOpen,
+	EndpointLinks,
+	findCreator,
+	formatItemPath,
+	formatTarget,
+	isAllowed,
+	isOffered,
+	listStarters,
+} from "./common.js";
+import { link } from "./routes.js";
+import { formatItemName, formatListTitle, formatTitle } from "./titles.js";
 
 const PREVIEW_NAMES = 5;
-const INFO_COLUMNS_MAX = 3;
-const NAME_KEYS = ["name", "issuer_name", "key_name", "common_name"];
-
-// The server assigns IDs, so such an item is created by a write to the list's path or its parent, or not at all.
-function findCreator(endpoint, endpoints) {
-	const { item, template } = endpoint;
-	if (endpoint.canWrite && endpoint.type === "action") return endpoint;
-	if (template.endsWith("/id")) return endpoints.find((each) => each.canWrite && `${each.template}/id` === template);
-	return item?.canWrite && !/(_ref|^keyid)$/.test(item.parameters.at(-1).name) ? item : undefined;
-}
-
-const canCreate = (can, creator, path) =>
-	creator && isAllowed(can, creator, path, creator.needsCreate ? "create" : "update");
-const formatItemPath = (item, values, name) =>
-	item && fillTemplate(item.template, { ...values, [item.parameters.at(-1).name]: name });
 
 export async function openOverview({ mount, endpoints, signal }) {
 	const top = listTopLevel(endpoints);
@@ -47,12 +40,11 @@ export async function openOverview({ mount, endpoints, signal }) {
 			const names = isPreviewed
 				? await list(endpoint.template, { limit: PREVIEW_NAMES + 1 }, signal).catch(() => null)
 				: null;
-			// Without a form of its own, a list is filled by the actions below it, such as `issuers/generate/root`.
-			const starters = top.filter(
-				(each) =>
-					each.template.startsWith(`${endpoint.template}/`) && each.canWrite && canOpen(can, each, each.template),
-			);
-			return { endpoint, isListable, creator, names, starters };
+			const starters = listStarters(endpoint, endpoints).filter((other) => canOpen(can, other, other.template));
+			const paths = names?.keys.map((name) => formatItemPath(endpoint.item, {}, name)).slice(0, PREVIEW_NAMES) ?? [];
+			const canUse = await loadCapabilities(paths);
+			const isLink = (path) => canOpen(canUse, endpoint.item, path);
+			return { endpoint, isListable, creator, names, starters, isLink };
 		}),
 	);
 	const granted = (await loadGrantedPaths(mount.path))
@@ -65,7 +57,11 @@ export async function openOverview({ mount, endpoints, signal }) {
 		title: formatTitle(endpoint, mount.path),
 		path: formatTarget(endpoint, endpoint.template),
 	});
+	// An action on an item is on that item's page, which knows whether it suits the item.
+	const isOnItemPage = ({ parameters }) =>
+		previews.some(({ endpoint, names }) => names && parameters.some(({ of }) => of === endpoint.template));
 	const others = top
+		.filter((endpoint) => isOffered(endpoint, null) && !isOnItemPage(endpoint))
 		.filter((each) => !cards.some(({ endpoint }) => endpoint === each) && canOpen(can, each, each.template))
 		.map(describe);
 	const isConfiguration = ({ type, template }) => type === "settings" || /\/config\/(?!rotate)/.test(template);
@@ -79,7 +75,7 @@ export async function openOverview({ mount, endpoints, signal }) {
 			cards
 				.filter(({ isListable }) => isListable)
 				.map(({ endpoint }) => ({
-					label: `List ${formatTitle(endpoint, mount.path)}`,
+					label: `List ${formatListTitle(endpoint, mount.path)}`,
 					method: "LIST",
 					path: endpoint.template,
 					sudo: endpoint.needsSudo,
@@ -122,10 +118,18 @@ function selectCards(previews) {
 		.sort((a, b) => rank(a) - rank(b));
 }
 
-function ListCard({ endpoint, isListable, creator, names, starters }, mount) {
-	const title = formatTitle(endpoint, mount.path);
+function ListCard({ endpoint, isListable, creator, names, starters, isLink }, mount) {
+	const title = formatListTitle(endpoint, mount.path);
 	const target = link(`${endpoint.template}/`);
-	const labelOf = (name) => NAME_KEYS.map((key) => names.key_info[name]?.[key]).find(Boolean) ?? name;
+	function Entry(name) {
+		const path = formatItemPath(endpoint.item, {}, name);
+		const label = h("span", null, formatItemName(endpoint, name, names.key_info[name]));
+		return h(
+			"li",
+			null,
+			h(isLink(path) ? "a" : "span", { class: "entry mono", href: isLink(path) && link(path) }, Icon("file"), label),
+		);
+	}
 	return h(
 		"section",
 		{ class: "card preview" },
@@ -139,24 +143,7 @@ function ListCard({ endpoint, isListable, creator, names, starters }, mount) {
 					"Create",
 				),
 		),
-		h(
-			"ul",
-			null,
-			names?.keys
-				.slice(0, PREVIEW_NAMES)
-				.map((name) =>
-					h(
-						"li",
-						null,
-						h(
-							"a",
-							{ class: "entry mono", href: link(formatItemPath(endpoint.item, {}, name)) },
-							Icon("file"),
-							h("span", null, labelOf(name)),
-						),
-					),
-				),
-		),
+		h("ul", null, names?.keys.slice(0, PREVIEW_NAMES).map(Entry)),
 		names?.keys.length > PREVIEW_NAMES && h("a", { href: target }, "Show all"),
 		names?.keys.length === 0 && [
 			h("p", { class: "muted" }, "None yet."),
@@ -165,40 +152,4 @@ function ListCard({ endpoint, isListable, creator, names, starters }, mount) {
 			),
 		],
 	);
-}
-
-export async function openList(page) {
-	const { endpoint, endpoints, values, mount, signal } = page;
-	const path = fillTemplate(endpoint.template, values);
-	const creator = findCreator(endpoint, endpoints);
-	const createPath = creator && fillTemplate(creator.template, values);
-	const can = creator && (await loadCapabilities([createPath]));
-	const noun = formatNoun(endpoint);
-	const Create = (kind) =>
-		canCreate(can, creator, createPath) && Button({ kind, icon: "plus", href: link(createPath) }, `Create ${noun}`);
-	const columns = (info) =>
-		Object.entries(Object.values(info)[0] ?? {})
-			.filter(([, value]) => typeof value !== "object")
-			.slice(0, INFO_COLUMNS_MAX)
-			.map(([key]) => ({ title: formatLabel(key), cell: (name) => Value(key, info[name]?.[key], {}) }));
-	const names = await openNameList({
-		path,
-		signal,
-		columns,
-		icon: "file",
-		query: buildQuery(),
-		target: (name) => formatItemPath(endpoint.item, values, name),
-		empty: () =>
-			Empty({
-				icon: mount.icon,
-				title: "Nothing here yet",
-				text: endpoint.item?.description,
-				action: Create(""),
-				command: creator && formatCLI({ cli: ["path-help", createPath.replace(/\{\w+\}/g, "example")] }),
-			}),
-	});
-	const requests = () => [{ label: "List", method: "LIST", path, sudo: endpoint.needsSudo }];
-	const title = formatTitle(endpoint, mount.path);
-	return () =>
-		Page({ title, crumbs: buildCrumbs({ ...page, path: `${path}/` }), requests, actions: Create("primary") }, names());
 }

@@ -10,17 +10,9 @@ import { isEmpty } from "../../field_values.js";
 import { fillTemplate, listRelated } from "../../openapi.js";
 import { h } from "../../render.js";
 import { offerRevert } from "../../undo.js";
-import {
-	buildCrumbs,
-	canOpen,
-	EndpointLinks,
-	formatNoun,
-	formatTarget,
-	formatTitle,
-	isAllowed,
-	listSecrets,
-} from "./common.js";
+import { buildCrumbs, canOpen, EndpointLinks, formatTarget, isAllowed, isOffered, listSecrets } from "./common.js";
 import { link, navigate } from "./routes.js";
+import { formatItemName, formatListTitle, formatNoun, formatTitle } from "./titles.js";
 
 const SHORTCUTS_MAX = 6;
 
@@ -53,11 +45,11 @@ function describeRelated({ endpoint, endpoints, values, mount }) {
 		if (!other.canList || other.type === "list") return entry;
 		const listing = {
 			...entry,
-			endpoint: { ...other, type: "list", canWrite: false },
-			title: `${title}s`,
+			endpoint: { ...other, type: "list", canRead: false, canWrite: false, canDelete: false },
+			title: formatListTitle(other, endpoint.template),
 			description: "",
 		};
-		return [{ ...entry, title: `Create ${formatNoun(other)}` }, listing];
+		return [entry, listing];
 	});
 }
 
@@ -72,8 +64,14 @@ export async function openRecord(page) {
 		editPath,
 		...related.map((entry) => formatTarget(entry.endpoint, entry.path)),
 	]);
-	const links = related
-		.filter((entry) => canOpen(can, entry.endpoint, entry.path))
+	const usable = related.filter((entry) => canOpen(can, entry.endpoint, entry.path));
+	const canEdit = editor.canWrite && isAllowed(can, editor, editPath, "update");
+	const mayDelete = endpoint.canDelete && isAllowed(can, endpoint, path, "delete");
+	const isHidden = !isAllowed(can, endpoint, path, "read") && (canEdit || mayDelete || usable.length > 0);
+	const data = isHidden ? {} : await readRecord(endpoint, path);
+	const canDelete = mayDelete && isOffered(endpoint, isHidden ? null : data);
+	const links = usable
+		.filter((entry) => isOffered(entry.endpoint, isHidden ? null : data))
 		.map((entry) => ({ ...entry, path: formatTarget(entry.endpoint, entry.path) }));
 	// What the item is used for goes above its values, and its maintenance below them.
 	const ready = links.filter((entry) => !entry.path.includes("{"));
@@ -82,10 +80,6 @@ export async function openRecord(page) {
 		SHORTCUTS_MAX,
 	);
 	const others = links.filter((entry) => !shortcuts.includes(entry));
-	const canEdit = editor.canWrite && isAllowed(can, editor, editPath, "update");
-	const canDelete = endpoint.canDelete && isAllowed(can, endpoint, path, "delete");
-	const isHidden = !isAllowed(can, endpoint, path, "read") && (canEdit || canDelete || links.length > 0);
-	const data = isHidden ? {} : await readRecord(endpoint, path);
 	const canCreate = endpoint.canWrite && isAllowed(can, endpoint, path, endpoint.needsCreate ? "create" : "update");
 	const isItem = endpoint.type === "item";
 	const name = isItem ? values[endpoint.parameters.at(-1).name] : formatTitle(endpoint, mount.path);
@@ -107,7 +101,7 @@ export async function openRecord(page) {
 		{ label: "Read", method: "GET", path, sudo },
 		endpoint.canDelete && { label: "Delete", method: "DELETE", path, sudo },
 	];
-	const title = (isItem && (data?.issuer_name || data?.key_name || data?.name)) || name;
+	const title = isItem ? formatItemName(endpoint.list, name, data) : name;
 	return () =>
 		Page(
 			{ title, summary: isItem ? null : endpoint.description, crumbs: buildCrumbs(page), actions, requests },

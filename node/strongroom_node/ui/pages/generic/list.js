@@ -1,0 +1,163 @@
+// The page of one list: its items with their main fields, and the deletion of several at once.
+
+import { loadCapabilities, read, remove } from "../../api.js";
+import { Button } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
+import { openNameList } from "../../components/name_list.js";
+import { Empty, Page } from "../../components/page.js";
+import { Cell, findField } from "../../components/record.js";
+import { announce } from "../../components/status.js";
+import { formatCLI } from "../../copy_as.js";
+import { formatLabel, pluralize } from "../../format.js";
+import { fillTemplate, listRelated } from "../../openapi.js";
+import { NAME_KEYS, POLICIES } from "../../references.js";
+import { h } from "../../render.js";
+import { reload } from "../../router.js";
+import {
+	buildCrumbs,
+	canCreate,
+	canOpen,
+	findCreator,
+	formatItemPath,
+	isAllowed,
+	isOffered,
+	listStarters,
+} from "./common.js";
+import { buildQuery, link } from "./routes.js";
+import { formatItemName, formatListTitle, formatNoun, formatTitle } from "./titles.js";
+
+const COLUMNS_MAX = 3;
+const USES_MAX = 3;
+const PAGE_ROWS = 50; // each row can cost one read
+
+// Return the fields that the list reads from each item. It never reads a secret that the user did not ask for.
+function selectFields(item) {
+	if (item?.type !== "item" || item.declaredResponse.some((field) => field.isSecret)) return [];
+	const isBrief = (field) =>
+		(field.isCommon || field.required) && !field.isSecret && !field.syntax && field.type !== "object";
+	const names =
+		item.columns ?? item.fields.filter((field) => isBrief(field) && field.name !== "name").map(({ name }) => name);
+	return names.slice(0, COLUMNS_MAX).map((name) => findField(item.responseFields, name) ?? { name });
+}
+
+function describeColumn(field, getData, isSortable) {
+	const getValue = (name) => getData(name)?.[field.name];
+	return {
+		title: field.label ?? formatLabel(field.name),
+		cell: (name) => getData(name) && Cell(field, getValue(name)),
+		sortBy: isSortable && ((name) => (Array.isArray(getValue(name)) ? getValue(name).join() : getValue(name))),
+	};
+}
+
+function describeColumns(item, rows, info, isSmall) {
+	const fields = selectFields(item);
+	if (fields.length) return fields.map((field) => describeColumn(field, (name) => rows.get(name)?.data, isSmall));
+	const isDetail = ([key, value]) =>
+		typeof value !== "object" && !NAME_KEYS.includes(key) && !/(^|_)(id|accessor)$/.test(key);
+	return Object.entries(Object.values(info)[0] ?? {})
+		.filter(isDetail)
+		.slice(0, COLUMNS_MAX)
+		.map(([name]) => describeColumn(findField(item?.responseFields ?? [], name) ?? { name }, (key) => info[key], true));
+}
+
+// Find out what the token may do with each of `names`, and read the values of their columns.
+async function loadRows({ endpoint: { item }, values, signal }, rows, names) {
+	const paths = names.map((name) => formatItemPath(item, values, name));
+	const can = await loadCapabilities(paths);
+	const hasFields = selectFields(item).length > 0;
+	async function loadRow(name, index) {
+		const path = paths[index];
+		const isPrefix = name.endsWith("/");
+		const isRead = hasFields && !isPrefix && isAllowed(can, item, path, "read");
+		const data = isRead ? await read(path, null, signal).catch(() => null) : null; // its page shows the error
+		rows.set(name, {
+			data: data && { ...data.connection_details, ...data },
+			canOpen: isPrefix ? can(path, "list") : canOpen(can, item, path) || isAllowed(can, item, path, "delete"),
+			canDelete: !isPrefix && item.canDelete && isAllowed(can, item, path, "delete") && isOffered(item, data),
+		});
+	}
+	await Promise.all(names.map(loadRow));
+}
+
+async function deleteSelected({ endpoint, values }, selection, names) {
+	const total = selection.size;
+	const count = pluralize(total, formatNoun(endpoint), "items");
+	async function run() {
+		for (const name of [...selection]) {
+			await remove(formatItemPath(endpoint.item, values, name)).catch((error) => {
+				throw new Error(`Deleted ${total - selection.size} of ${total}. ${name} was not deleted: ${error.message}`);
+			});
+			selection.delete(name);
+		}
+		announce(`Deleted ${count}.`);
+	}
+	const text = `${names.join(", ")} will be deleted, with everything that depends on ${total > 1 ? "them" : "it"}.`;
+	await confirmAction({ title: `Delete ${count}?`, text, action: "Delete", name: "delete", run });
+	if (selection.size < total) reload();
+}
+
+function EmptyList({ endpoint, endpoints, mount }, title, actions, createPath) {
+	return Empty({
+		icon: mount.icon,
+		title: `No ${title.replace(/^[A-Z][a-z]+\b(?! [A-Z][a-z])/, (word) => word.toLowerCase())} yet`,
+		text: describeUses(endpoint, endpoints, mount),
+		action: h("div", { class: "actions" }, actions),
+		command: createPath && formatCLI({ cli: ["path-help", createPath.replace(/\{\w+\}/g, "example")] }),
+	});
+}
+
+// Say what the items are for, from the actions that take one.
+function describeUses(list, endpoints, mount) {
+	if (!list.item) return list.description;
+	const titles = listRelated(list.item, endpoints)
+		.filter(({ endpoint, isBelow }) => endpoint.type === "action" && !isBelow)
+		.map(({ endpoint }) => formatTitle(endpoint, mount.path).replace(/^./, (letter) => letter.toLowerCase()));
+	const uses = new Intl.ListFormat("en", { type: "disjunction" }).format([...new Set(titles)].slice(0, USES_MAX));
+	if (uses) return `You need one to ${uses}.`;
+	const grantsPolicies = mount.isAuth && list.item.fields.some(({ of }) => of === POLICIES.key);
+	return grantsPolicies ? `Each ${formatNoun(list)} decides which policies a login gets.` : list.item.description;
+}
+
+export async function openList(page) {
+	const { endpoint, endpoints, values, mount, signal } = page;
+	const { item } = endpoint;
+	const path = fillTemplate(endpoint.template, values);
+	const creator = findCreator(endpoint, endpoints);
+	const createPath = creator && fillTemplate(creator.template, values);
+	const starters = creator ? [] : listStarters(endpoint, endpoints);
+	const can = await loadCapabilities([createPath, ...starters.map(({ template }) => template)].filter(Boolean));
+	const title = formatListTitle(
+		endpoint,
+		endpoint.parameters.length ? endpoint.template.replace(/[^}]+$/, "") : mount.path,
+	);
+	const Actions = (kind) => [
+		canCreate(can, creator, createPath) &&
+			Button({ kind, icon: "plus", href: link(createPath) }, `Create ${formatNoun(endpoint)}`),
+		!kind &&
+			starters
+				.filter((other) => canOpen(can, other, other.template))
+				.map((other) => Button({ href: link(other.template) }, formatTitle(other, mount.path))),
+	];
+	const rows = new Map();
+	const names = await openNameList({
+		path,
+		signal,
+		icon: "file",
+		query: buildQuery(),
+		pageSize: PAGE_ROWS,
+		columns: (info, isSmall) => describeColumns(item, rows, info, isSmall),
+		nameOf: (name, info) => (item ? formatItemName(endpoint, name, info) : name),
+		prepare: item && ((missing) => loadRows(page, rows, missing)),
+		target: (name) => (rows.get(name)?.canOpen ? formatItemPath(item, values, name) : null),
+		isSelectable: (name) => Boolean(rows.get(name)?.canDelete),
+		actions: (selection, labels) =>
+			Button(
+				{ kind: "danger", icon: "trash", onclick: () => deleteSelected(page, selection, labels) },
+				"Delete selected",
+			),
+		empty: () => EmptyList(page, title, Actions(""), createPath),
+	});
+	const requests = () => [{ label: "List", method: "LIST", path, sudo: endpoint.needsSudo }];
+	return () =>
+		Page({ title, crumbs: buildCrumbs({ ...page, path: `${path}/` }), requests, actions: Actions("primary") }, names());
+}
