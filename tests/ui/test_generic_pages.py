@@ -5,53 +5,15 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import trustme
 from playwright.sync_api import expect
 from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.clients.browser import limit_cases, unique
+from support.samples.ui_items import ITEMS
 from support.servers.managed_directory import create_managed_tree
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry
 
-PEM = trustme.CA().cert_pem.bytes().decode()
-ARN = "arn:aws:iam::123456789012:role/app"
-# For each type: its list, and the fields of a minimal item. The last value must appear on the item's page.
-ITEMS = {
-    "aws": ("roles", {"credential_type": "assumed_role", "role_arns": ARN}),
-    "database": (
-        "config",
-        {
-            "plugin_name": "postgresql-database-plugin",
-            "verify_connection": False,
-            "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/app",
-        },
-    ),
-    "consul": ("roles", {"consul_policies": "readers"}),
-    "nomad": ("role", {"policies": "readers"}),
-    "kubernetes": ("roles", {"allowed_kubernetes_namespaces": "shop", "service_account_name": "deployer"}),
-    "ldap": ("role", {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"}),
-    "pki": ("roles", {"allowed_domains": "example.org"}),
-    "rabbitmq": ("roles", {"tags": "monitoring"}),
-    "ssh": ("roles", {"key_type": "ca", "allow_user_certificates": True, "default_user": "deploy"}),
-    "totp": ("keys", {"key": "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP", "issuer": "Example"}),
-    "transit": ("keys", {"type": "ed25519"}),
-    "auth/approle": ("role", {"token_policies": "team"}),
-    "auth/aws": ("role", {"resolve_aws_unique_ids": False, "bound_iam_principal_arn": ARN}),
-    "auth/azure": ("role", {"bound_group_ids": "team"}),
-    "auth/cert": ("certs", {"certificate": PEM, "token_policies": "team"}),
-    "auth/gcp": ("role", {"type": "gce", "bound_projects": "shop"}),
-    "auth/github": ("map/teams", {"value": "team"}),
-    "auth/jwt": ("role", {"role_type": "jwt", "bound_audiences": "app", "user_claim": "email"}),
-    "auth/kubernetes": ("role", {"bound_service_account_names": "app", "bound_service_account_namespaces": "shop"}),
-    "auth/ldap": ("groups", {"policies": "team"}),
-    "auth/oidc": ("role", {"allowed_redirect_uris": "http://127.0.0.1:1/back", "user_claim": "email"}),
-    "auth/okta": ("groups", {"policies": "team"}),
-    "auth/radius": ("users", {"policies": "team"}),
-    "auth/userpass": ("users", {"password": "pw", "token_policies": "team"}),
-    "auth/token": ("roles", {"allowed_policies": "team"}),
-    "identity": ("entity/name", {"policies": "team"}),
-}
 LIST_PAGES = """async (mount) => {
   const { describeMount } = await import("/ui/openapi.js");
   const document = await (await import("/ui/catalog.js")).loadDocument(mount);
@@ -60,17 +22,21 @@ LIST_PAGES = """async (mount) => {
 }"""
 
 
+OPEN_TOPICS = "(form) => form.querySelectorAll('details').forEach((topic) => (topic.open = true))"
+
+
 def fill_form(tab, values):
     for name, value in values.items():
         control = tab.page.locator(f"main [id$='-{name}']:is(input, textarea, select)")
         if not control.count():
-            tab.page.locator("main summary").click()
+            tab.page.locator("main form").evaluate(OPEN_TOPICS)
         if isinstance(value, bool):
             control.set_checked(value)
         elif control.evaluate("(element) => element.tagName") == "SELECT":
             control.select_option(value)
         else:
             control.fill(value)
+            control.blur()
 
 
 def test_every_builtin_type_has_a_test_item():
@@ -85,14 +51,14 @@ def test_an_item_is_created_read_and_deleted(tab, api, kind):
     if mount != kind:
         api.write(f"sys/{mount}" if kind.startswith("auth/") else f"sys/mounts/{mount}", type=kind.split("/")[-1])
     main = tab.page.locator("main")
-    tab.go(f"{mount}/{folder}/")
+    tab.go(f"{mount}/{folder}/?view=all")
     main.get_by_role("link", name="Create").first.click()
     expect(main.locator("h1")).to_contain_text("Create")
     main.locator("form input").first.fill(name)
     fill_form(tab, values)
     tab.click("Create")
     tab.expect_status(f"Created {name}")
-    tab.go(f"{mount}/{folder}/")
+    tab.go(f"{mount}/{folder}/?view=all")
     tab.click(name)
     tab.expect_title(name)
     expect(main).to_contain_text([*values.values()][-1])
@@ -121,7 +87,7 @@ def test_a_clicked_checkbox_is_saved(tab, api):
 
 def test_a_sync_destination_is_created_and_read_without_its_secret(tab, api):
     folder, name, main = "sys/sync/destinations/aws-sm", unique("shop"), tab.page.locator("main")
-    tab.go(f"{folder}/")
+    tab.go(f"{folder}/?view=all")
     main.get_by_role("link", name="Create").first.click()
     expect(main.locator("h1")).to_contain_text("Create")
     main.locator("form input").first.fill(name)
@@ -160,9 +126,9 @@ def test_an_unknown_engine_has_all_five_page_types(tab, api):
     tab.click("Create")
     expect(main.locator("dl")).to_contain_text("1h30m")
 
-    tab.click("Repeat")
+    tab.click("Repeat a note")
     tab.fill("Times", "2")
-    tab.click("Submit")
+    tab.click("Repeat")
     expect(main.locator("dl")).to_contain_text("abab")
     assert "perhaps-secret" not in tab.page.content()
 
@@ -186,7 +152,7 @@ def test_opening_a_page_creates_no_lease_and_submitting_it_does(tab, api):
             tab.go(route)
         assert api.send("LIST", f"sys/leases/lookup/{mount}")[0] == 404
         tab.go(f"{mount}/roles/app")
-        tab.click("Creds")
+        tab.click("Generate credentials")
         tab.click("Generate")
         expect(tab.page.locator("main dl")).to_contain_text(f"{mount}/creds/app/")
         api.write(f"sys/leases/revoke-prefix/{mount}", sync=True)
@@ -213,12 +179,12 @@ def test_an_ldap_password_is_masked_and_an_account_is_checked_out(tab, api, slap
     expect(main.get_by_text("web", exact=True)).to_be_visible()
     tab.go(f"{mount}/static-role/")
     tab.click("app")
-    tab.click("Static cred")
+    tab.click("Current credentials")
     expect(main.locator("dl")).to_contain_text("Last password")
     assert api.read(f"{mount}/static-cred/app")["password"] not in tab.page.content()
     tab.go(f"{mount}/library/desk")
     tab.click("Check out")
-    tab.click("Submit")
+    tab.click("Check out")
     expect(main.locator("dl")).to_contain_text("desk1")
     api.write(f"{mount}/library/manage/desk/check-in")
     tab.go(f"{mount}/library/desk/status")
@@ -226,24 +192,86 @@ def test_an_ldap_password_is_masked_and_an_account_is_checked_out(tab, api, slap
 
 
 def test_a_certificate_is_issued_with_its_key_masked(tab):
-    tab.go("pki/roles/web")
-    tab.click("Issue")
+    tab.go("pki/roles/web?view=all")
+    tab.click("Issue a certificate")
     tab.fill("Common name", "new.example.com")
     tab.page.keyboard.press("Enter")
     expect(tab.page.locator("main dl")).to_contain_text("BEGIN CERTIFICATE")
     assert "PRIVATE KEY" not in tab.page.content()
+    tab.expect_text("shown only once")
+    tab.page.get_by_role("link", name="Home").click()
+    expect(tab.page.locator("dialog")).to_contain_text("You have not copied the private key")
+    tab.click("Cancel")
     with tab.page.expect_download() as download:
-        tab.click("Download private_key")
+        tab.click("Download private key")
     assert "PRIVATE KEY" in download.value.path().read_text()
+    tab.page.get_by_role("link", name="Home").click()
+    tab.expect_title("Home")
 
 
 def test_transit_encodes_and_decodes_base64(tab):
-    tab.go("transit/encrypt/orders")
+    tab.go("transit/encrypt/orders?view=all")
     tab.fill("Plaintext", "Grüße")
-    tab.click("Submit")
+    tab.click("Encrypt")
     ciphertext = tab.page.locator("main dd pre").inner_text()
-    tab.go("transit/decrypt/orders")
+    tab.go("transit/decrypt/orders?view=all")
     tab.fill("Ciphertext", ciphertext)
-    tab.click("Submit")
+    tab.click("Decrypt")
     tab.click("Reveal decoded plaintext")
     expect(tab.page.locator("main dd pre")).to_have_text("Grüße")
+
+
+def test_a_picker_marks_a_missing_policy_and_works_with_the_keyboard(open_tab, server, api):
+    mount, tab = unique("staff"), open_tab(bypass_csp=True)
+    api.write(f"sys/auth/{mount}", type="userpass")
+    tab.log_in(server.token, f"auth/{mount}/users/{{username}}?view=all")
+    fill_form(tab, {"username": "ann", "password": "pw", "token_policies": "<b>shpo", "token_ttl": "1.5"})
+    expect(tab.page.locator(".picker .chip")).to_have_text("<b>shpodoes not exist")
+    tab.fill("Token policies", "tea")
+    tab.page.keyboard.press("ArrowDown")
+    expect(tab.page.get_by_role("option", name="team", exact=True)).to_have_attribute("aria-selected", "true")
+    tab.check_accessibility()
+    tab.page.keyboard.press("Enter")
+    tab.click("Remove <b>shpo")
+    for label, text in {"Key 1": "site", "Value 1": "a=b, c", "Key 2": "site"}.items():
+        tab.fill(label, text)
+    tab.click("Create")
+    tab.expect_text("The key “site” appears twice.")
+    tab.click("Remove row 2")
+    tab.click("Create")
+    expect(tab.page.locator("main dl").get_by_role("link", name="team")).to_be_visible()
+    user = api.read(f"auth/{mount}/users/ann")
+    assert (user["token_policies"], user["token_ttl"], user["alias_metadata"]) == (["team"], 5400, {"site": "a=b, c"})
+
+
+def test_a_list_sorts_by_a_column_and_deletes_only_the_selected_items(tab, api):
+    mount = api.mount("transit")
+    for name, kind in {"a": "ed25519", "b": "aes256-gcm96", "c": "chacha20-poly1305"}.items():
+        api.write(f"{mount}/keys/{name}", type=kind)
+        api.write(f"{mount}/keys/{name}/config", deletion_allowed=name != "c")
+    tab.go(f"{mount}/keys/?view=all")
+    tab.click("Type")
+    expect(tab.page.locator("main tbody a")).to_have_text(["b", "c", "a"])
+    expect(tab.page.get_by_label("Select c")).to_have_count(0)
+    tab.page.get_by_label("Select all").check()
+    tab.page.get_by_label("Select a", exact=True).uncheck()
+    tab.click("Delete selected")
+    tab.page.get_by_label("to confirm").fill("delete")
+    tab.click("Delete")
+    expect(tab.page.locator("main tbody a")).to_have_text(["a", "c"])
+    assert api.send("LIST", f"{mount}/keys")[1]["data"]["keys"] == ["a", "c"]
+
+
+def test_a_chosen_file_fills_its_field(tab, api):
+    mount, certificate = unique("machines"), ITEMS["auth/cert"][1]["certificate"]
+    api.write(f"sys/auth/{mount}", type="cert")
+    tab.go(f"auth/{mount}/certs/{{name}}")
+    tab.fill("Name", "web")
+    chooser = tab.page.locator("main input[type=file]")
+    chooser.set_input_files({"name": "ca.der", "mimeType": "", "buffer": b"\x30\x82\xff"})
+    tab.expect_status("ca.der is not UTF-8 text")
+    chooser.set_input_files({"name": "ca.pem", "mimeType": "", "buffer": certificate.encode("utf-8-sig")})
+    expect(tab.page.locator("#field-certificate")).to_have_value(certificate)
+    tab.click("Create")
+    tab.expect_status("Created web")
+    assert api.read(f"auth/{mount}/certs/web")["certificate"] == certificate

@@ -252,6 +252,7 @@ PATHS = (
         response_fields=responses.EXPORT,
         help="Export a key, wrapped for another key.",
         title="Export a wrapped key",
+        offered_if=({"exportable": True, "soft_deleted": False},),
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",

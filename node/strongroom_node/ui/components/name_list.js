@@ -27,6 +27,7 @@ export async function openNameList({ columns = () => [], nameOf = (name) => name
 		info: {},
 		last: "",
 		isComplete: false,
+		isLoading: false,
 		filter: "",
 		shown: pageSize,
 		error: "",

@@ -168,7 +168,7 @@ function Popup(picker, matches) {
 			{ id: `${picker.id}-options`, role: "listbox", "aria-label": "Choices", hidden: !matches.length },
 			matches.slice(0, OPTIONS_MAX).map(Option),
 		),
-		note && h("p", { class: "help", role: "status" }, note),
+		note && h("p", { class: "help", "aria-live": "polite" }, note),
 	);
 }
 

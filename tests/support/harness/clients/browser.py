@@ -175,7 +175,7 @@ class Tab:
             route,
         )
         if self.page.locator("dialog").count():
-            self.click("Discard")
+            self.page.locator("dialog [type=submit]").click()  # Discard, or Leave
         self.wait()
 
     def click(self, name: str) -> None:

@@ -76,6 +76,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             update=bind_type(_write_method),
             list=bind_type(_list_methods),
             help=f"Create or list MFA methods of type {kind}.",
+            response_fields=_ID,
             title=f"Add {_TITLES[kind]}",
         ),
         Path(

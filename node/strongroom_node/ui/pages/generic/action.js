@@ -19,11 +19,11 @@ import { formatButton, formatTitle } from "./titles.js";
 const IRREVERSIBLE = /\b(revoke|destroy|trim|tidy(?!-)|merge|batch-delete|rotate-root|replace)\b/;
 
 // A read and a write with different fields are two operations, such as generating and validating a TOTP code.
-function listMethods({ canRead, canWrite, fields, queryFields }) {
-	if (!canRead) return [canWrite ? "POST" : "DELETE"];
-	if (!canWrite) return ["GET"];
-	return queryFields.some((query) => fields.some(({ name }) => name === query.name)) ? ["POST"] : ["GET", "POST"];
-}
+const hasTwoOperations = ({ canRead, fields, queryFields }) =>
+	canRead && fields.length > 0 && !queryFields.some((query) => fields.some(({ name }) => name === query.name));
+
+const listMethods = ({ canRead, canWrite }) =>
+	canRead || canWrite ? [canRead && "GET", canWrite && "POST"].filter(Boolean) : ["DELETE"];
 
 export async function openAction(page) {
 	const { endpoint, values, mount, path } = page;
@@ -46,7 +46,8 @@ export async function openAction(page) {
 	const allowed = methods.filter((method) => open.length || isAllowed(can, endpoint, path, OPERATIONS[method]));
 	if (!allowed.length) return () => Page(header, Failure({ status: 403, request: { method: methods[0], path } }));
 	const state = { response: null, count: 0, once: createShownOnce(page) };
-	const operations = allowed.map((method) => createOperation(page, method, open, state));
+	// Of two methods for one operation, the write is better: its fields are not in the URL.
+	const operations = (hasTwoOperations(endpoint) ? allowed : allowed.slice(-1)).map((method) => createOperation(page, method, open, state));
 	const requests = () => operations.map((operation) => operation.describe());
 	return () =>
 		Page(
@@ -62,9 +63,9 @@ export async function openAction(page) {
 }
 
 function createOperation({ endpoint, values, mount }, method, open, state) {
-	const inputs = { GET: endpoint.queryFields, POST: endpoint.fields, DELETE: [] }[method];
+	const inputs = { GET: endpoint.queryFields.filter((field) => !field.isSecret), POST: endpoint.fields, DELETE: [] }[method];
 	const isIrreversible = method === "DELETE" || IRREVERSIBLE.test(endpoint.template.slice(mount.path.length));
-	const text = method === "GET" && listMethods(endpoint).length > 1 ? "Read" : formatButton(endpoint);
+	const text = method === "GET" && hasTwoOperations(endpoint) ? "Read" : formatButton(endpoint);
 	function buildRequest(changes) {
 		const fields = Object.fromEntries(
 			Object.entries(changes).filter(([key]) => !open.some(({ name }) => name === key)),

@@ -53,6 +53,16 @@ function describeRelated({ endpoint, endpoints, values, mount }) {
 	});
 }
 
+// A view such as a connection check reports its outcome as an error.
+async function loadRecord(endpoint, path) {
+	try {
+		return { data: await readRecord(endpoint, path), problem: "" };
+	} catch (error) {
+		if (endpoint.type !== "view" || error.status !== 400) throw error;
+		return { data: {}, problem: error.message };
+	}
+}
+
 export async function openRecord(page) {
 	const { endpoint, endpoints, values, mount } = page;
 	const path = fillTemplate(endpoint.template, values);
@@ -68,7 +78,7 @@ export async function openRecord(page) {
 	const canEdit = editor.canWrite && isAllowed(can, editor, editPath, "update");
 	const mayDelete = endpoint.canDelete && isAllowed(can, endpoint, path, "delete");
 	const isHidden = !isAllowed(can, endpoint, path, "read") && (canEdit || mayDelete || usable.length > 0);
-	const data = isHidden ? {} : await readRecord(endpoint, path);
+	const { data, problem } = isHidden ? { data: {}, problem: "" } : await loadRecord(endpoint, path);
 	const canDelete = mayDelete && isOffered(endpoint, isHidden ? null : data);
 	const links = usable
 		.filter((entry) => isOffered(entry.endpoint, isHidden ? null : data))
@@ -112,6 +122,7 @@ export async function openRecord(page) {
 					{ class: "actions" },
 					shortcuts.map((entry) => Button({ href: link(entry.path), title: entry.description }, entry.title)),
 				),
+			problem && Notice("warning", problem),
 			isHidden && Notice("info", "Your token may not read this path."),
 			!isEmpty(data) && Record(data, [...endpoint.responseFields, ...editor.fields]),
 			!data &&
