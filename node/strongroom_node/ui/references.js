@@ -25,7 +25,8 @@ export const findName = (info) => NAME_KEYS.map((key) => info?.[key]).find(Boole
 async function listChoices(path) {
 	// Asking first keeps denials that the user did not cause out of the audit log.
 	const needed = path.startsWith("sys/plugins/") ? ["list", "sudo"] : ["list"];
-	if (!(await loadCapabilities([`${path}/`]))(`${path}/`, ...needed)) throw new Error(`The token may not list ${path}.`);
+	if (!(await loadCapabilities([`${path}/`]))(`${path}/`, ...needed))
+		throw new Error(`The token may not list ${path}.`);
 	const choices = new Map();
 	for (let after = ""; ; ) {
 		const { keys, key_info: info } = await list(path, { after, limit: PAGE_NAMES });

@@ -26,6 +26,12 @@ KEY: Final[Fields] = {
     "kdf": Text("Key derivation function of a derived key."),
     "backup_info": Map("Time and version of the last backup."),
     "restore_info": Map("Time and version of the last restore."),
+    "imported_key": Bool("Whether the key was imported."),
+    "imported_key_allow_rotation": Bool("Whether the imported key can be rotated."),
+    "soft_deleted": Bool("Whether the key is unusable until it is restored."),
+    "supports_encryption": Bool("Whether the key can encrypt."),
+    "supports_decryption": Bool("Whether the key can decrypt."),
+    "supports_signing": Bool("Whether the key can sign."),
 }
 CIPHERTEXT: Final[Fields] = {
     "ciphertext": Text("The encrypted data, prefixed with the key version."),

@@ -34,9 +34,12 @@ async function readFile(file, { onfile, isBinary = false }) {
 	if (file.size > TEXT_MEBIBYTES_MAX * 2 ** 20)
 		throw new Error(`${file.name} is larger than ${TEXT_MEBIBYTES_MAX} MiB.`);
 	const bytes = await file.arrayBuffer();
+	const [first, second] = new Uint8Array(bytes);
+	// PowerShell and Notepad write UTF-16, with a byte order mark.
+	const encoding = { 65534: "utf-16le", 65279: "utf-16be" }[first * 256 + second] ?? "utf-8";
 	let text;
 	try {
-		text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+		text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
 	} catch {
 		throw new Error(`${file.name} is not UTF-8 text.`);
 	}

@@ -15,12 +15,13 @@ const SCAN_NAMES = 5000; // per request while a filter needs all names
  * Load the first page of the list at `path`, and return its view. `target(name)` is a name's route or null, `empty` the
  * view of an empty list, and `columns(info, isSmall)` returns further columns, given the list's `key_info` and whether one
  * page has all names. `prepare(names)` loads what their rows need. `actions(selection, labels)` draws the buttons for the
- * checked rows, which are among those that pass `isSelectable`.
- * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, query?: object, icon?: string, empty?: () => any, columns?: (info: object, isSmall: boolean) => object[], nameOf?: (name: string, info?: object) => string, pageSize?: number, prepare?: (names: string[]) => Promise<unknown>, isSelectable?: (name: string) => boolean, actions?: (selection: Set<string>, labels: string[]) => any}} options
+ * checked rows, which are among those that pass `isSelectable`. A page with its own buttons passes a `selection` instead.
+ * @param {{path: string, signal: AbortSignal, target: (name: string) => string | null, query?: object, icon?: string, empty?: () => any, columns?: (info: object, isSmall: boolean) => object[], nameOf?: (name: string, info?: object) => string, pageSize?: number, prepare?: (names: string[]) => Promise<unknown>, selection?: Set<string>, isSelectable?: (name: string) => boolean, actions?: (selection: Set<string>, labels: string[]) => any}} options
  */
 export async function openNameList({ columns = () => [], nameOf = (name) => name, pageSize = PAGE_NAMES, ...options }) {
 	const { path, signal, target, query, icon, empty } = options;
 	const state = {
+		isSelectable: options.selection && (() => true),
 		...options,
 		pageSize,
 		names: new Set(),
@@ -32,7 +33,7 @@ export async function openNameList({ columns = () => [], nameOf = (name) => name
 		shown: pageSize,
 		error: "",
 		order: {},
-		selection: new Set(),
+		selection: options.selection ?? new Set(),
 		prepared: new Set(),
 		labelOf: (name) => nameOf(name, state.info[name]),
 	};
@@ -118,7 +119,7 @@ function NameList(state, update, columns) {
 				value: state.filter,
 				oninput: (event) => update({ filter: event.target.value, shown: state.pageSize }),
 			}),
-			selection.size
+			selection.size && state.actions
 				? h(
 						"div",
 						null,

@@ -47,7 +47,9 @@ export async function openAction(page) {
 	if (!allowed.length) return () => Page(header, Failure({ status: 403, request: { method: methods[0], path } }));
 	const state = { response: null, count: 0, once: createShownOnce(page) };
 	// Of two methods for one operation, the write is better: its fields are not in the URL.
-	const operations = (hasTwoOperations(endpoint) ? allowed : allowed.slice(-1)).map((method) => createOperation(page, method, open, state));
+	const operations = (hasTwoOperations(endpoint) ? allowed : allowed.slice(-1)).map((method) =>
+		createOperation(page, method, open, state),
+	);
 	const requests = () => operations.map((operation) => operation.describe());
 	return () =>
 		Page(
@@ -63,7 +65,9 @@ export async function openAction(page) {
 }
 
 function createOperation({ endpoint, values, mount }, method, open, state) {
-	const inputs = { GET: endpoint.queryFields.filter((field) => !field.isSecret), POST: endpoint.fields, DELETE: [] }[method];
+	const inputs = { GET: endpoint.queryFields.filter((field) => !field.isSecret), POST: endpoint.fields, DELETE: [] }[
+		method
+	];
 	const isIrreversible = method === "DELETE" || IRREVERSIBLE.test(endpoint.template.slice(mount.path.length));
 	const text = method === "GET" && hasTwoOperations(endpoint) ? "Read" : formatButton(endpoint);
 	function buildRequest(changes) {
