@@ -60,9 +60,9 @@ class _TestBody(msgspec.Struct, forbid_unknown_fields=True):
     policies: list[str]
     allow: list[str] = []
     deny: list[str] = []
+    identity: _Identity | None = None
     needs_approval: list[str] = []
     needs_mfa: list[str] = []
-    identity: _Identity | None = None
 
     def list_assertions(self) -> list[tuple[str, str]]:
         """Return each request with its expected outcome."""
