@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 
 from strongroom_node.core.acl_resolver import ACLResolver
-from strongroom_node.core.approvals.child_tokens import find_lost_condition
+from strongroom_node.core.approvals.child_tokens import ChildAccess
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
@@ -60,14 +60,18 @@ class CoreTokenSupport:
         identity_policies = self.get_identity_policies(child.entity_id)
         is_same_identity = (child.namespace, child.entity_id) == (parent.namespace, parent.entity_id)
         kept_policies = frozenset((*child.policies, *identity_policies) if is_same_identity else ())
-        child_acl = await resolver.load_acl(child, identity_policies)
-        lost = find_lost_condition(acl, child_acl, kept_policies, lambda path: bool(self._router.find_spelling(path)))
-        if lost is not None:
-            policy, pattern = lost
-            raise BadRequest(
-                f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token with access there must keep '
-                "that policy and the caller's entity"
-            )
+        access = ChildAccess(
+            await resolver.load_acl(child, identity_policies),
+            has_entity=bool(child.entity_id),
+            has_spellings=lambda path: self._router.find_spelling(path) is not None,
+            is_in_child_namespace=self._mounts.is_in_child_namespace,
+        )
+        for policy, pattern in acl.list_conditional_patterns():
+            if policy not in kept_policies and access.may_reach(pattern):
+                raise BadRequest(
+                    f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token that may have access '
+                    "there, or that can create tokens, must keep that policy and the caller's entity"
+                )
 
     def policy_exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""

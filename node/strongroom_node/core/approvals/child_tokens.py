@@ -1,7 +1,8 @@
-"""Keep a caller from shedding a control group or an MFA requirement by creating a token."""
+"""Keep a caller from shedding a control group or an MFA requirement by creating a token. No I/O."""
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from strongroom_node.policy.acl import ACL
@@ -10,23 +11,35 @@ from strongroom_node.policy.visibility import get_folder
 _WILDCARD: Final = re.compile(r"[*+]")
 
 
-def find_lost_condition(
-    parent_acl: ACL, child_acl: ACL, kept_policies: frozenset[str], has_spellings: Callable[[str], bool]
-) -> tuple[str, str] | None:
-    """Return a policy that the child lacks, and the pattern of a conditional rule on whose paths the child has access.
+@dataclass(frozen=True, slots=True)
+class ChildAccess:
+    """Estimates where a new token has access. Every doubt counts as access.
 
-    The whole directory is checked for a wildcard pattern, and for a name that `has_spellings`.
+    `has_spellings` is true of a path with a name that has several spellings, and `is_in_child_namespace` of a path that
+    leads into another namespace.
     """
-    for policy, pattern in parent_acl.list_conditional_patterns():
-        if policy in kept_policies:
-            continue
+
+    acl: ACL
+    has_entity: bool
+    has_spellings: Callable[[str], bool]
+    is_in_child_namespace: Callable[[str], bool]
+
+    def may_reach(self, pattern: str) -> bool:
+        """Return whether the token, or a token that it creates, may have access to a path that a pattern matches."""
         literal = _WILDCARD.split(pattern, 1)[0]
-        if literal == pattern and not has_spellings(pattern):
-            spellings = (pattern.removesuffix("/"), pattern.removesuffix("/") + "/")
-            has_access = any(child_acl.capabilities(path) != ["deny"] for path in spellings)
-        else:
-            directory = get_folder(literal)
-            has_access = not directory or child_acl.may_grant_below(directory)
-        if has_access:
-            return policy, pattern
-    return None
+        directory = get_folder(literal)
+        if self._may_create_tokens():  # a role or sudo can give its children any policy
+            return True
+        if directory and self.is_in_child_namespace(directory):
+            # The entity's groups there grant access that this ACL lacks, and so does creating a token there.
+            return self.has_entity or self.acl.may_grant_below(directory.partition("/")[0] + "/")
+        if literal == pattern and not self.has_spellings(pattern):
+            return self._has_capabilities(pattern.removesuffix("/"), pattern.removesuffix("/") + "/")
+        return not directory or self.acl.may_grant_below(directory)
+
+    def _may_create_tokens(self) -> bool:
+        has_role = self.acl.may_grant_below("auth/token/create/")
+        return has_role or self._has_capabilities("auth/token/create", "auth/token/create-orphan")
+
+    def _has_capabilities(self, *paths: str) -> bool:
+        return any(self.acl.capabilities(path) != ["deny"] for path in paths)

@@ -2,8 +2,8 @@
 
 A request's records are in the cubbyhole of its wrapping token, whose policy cannot read them. They expire, are revoked
 and count towards a namespace's limits with that token, also when the request's mount is disabled or moved.
-`sys/control-group/pending/` indexes the tokens. An entry of the
-index outlives a token that expires or is revoked, until a later request removes it.
+`sys/control-group/pending/` indexes the tokens. An entry of the index outlives a token that expires or is revoked,
+until a later request removes it.
 """
 
 from collections.abc import Callable

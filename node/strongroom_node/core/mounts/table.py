@@ -179,9 +179,13 @@ class MountTable:
     def check_free(self, path: str) -> None:
         """Raise BadRequest if a mount exists at, above or below `path`, or if it leads into a namespace."""
         _require_free_path(path, self.all())
+        if self.is_in_child_namespace(path):
+            raise BadRequest(_NAMESPACE_CLASH.format(path.partition("/")[0]))
+
+    def is_in_child_namespace(self, path: str) -> bool:
+        """Return whether the first segment of a path is the name of a child namespace."""
         name = path.partition("/")[0]
-        if self._child_names is not None and name.isascii() and self._child_names.index_of(name):
-            raise BadRequest(_NAMESPACE_CLASH.format(name))
+        return self._child_names is not None and name.isascii() and bool(self._child_names.index_of(name))
 
 
 def _require_free_path(path: str, paths: Iterable[str]) -> None:

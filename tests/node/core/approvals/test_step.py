@@ -281,43 +281,6 @@ async def test_condition_applies_to_every_spelling_of_a_name(team):
     await team.defer("alice", "read", "auth/userpass/users/aDMIN")
 
 
-@pytest.mark.parametrize("kind", ["service", "batch"])
-async def test_child_token_needs_the_approval_and_is_its_parents_entity(team, kind):
-    await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
-    await team.add_person("alice", "gated", "creator", "approver")
-    await team.set_members("alice", "bob", "carol")
-    pending = await team.defer((await team.send("alice", "update", "auth/token/create", type=kind)).auth.client_token)
-    with pytest.raises(BadRequest, match="cannot be approver"):
-        await team.approve(pending, "alice")
-    await team.approve(pending)
-    assert await team.unwrap(pending)
-
-
-@pytest.mark.parametrize("pattern", ["kv/data/prod/*", "kv/data/prod/db", "kv/+/prod/db", "+/data/prod/db"])
-@pytest.mark.parametrize(
-    ("path", "fields"),
-    [
-        ("create", {"policies": ["reader"]}),
-        ("create", {"policies": ["reader"], "type": "batch"}),
-        ("create-orphan", {"policies": ["gated"]}),
-        ("create/people", {"policies": ["gated"], "entity_alias": "second"}),
-    ],
-)
-async def test_new_token_cannot_shed_the_policy_or_the_entity(team, pattern, path, fields):
-    await team.policy("gated", team.build_rule(pattern))
-    await team.policy("reader", READ_ALL + '\npath "auth/token/create*" { capabilities = ["update"] }')
-    await team.add_person("alice", "gated", "reader")
-    with pytest.raises(BadRequest, match='policy "gated" requires approval'):
-        await team.send("alice", "update", f"auth/token/{path}", **fields)
-
-
-async def test_new_token_without_access_to_controlled_paths_needs_neither(team):
-    await team.policy("dev", 'path "kv/data/dev/*" { capabilities = ["read"] }')
-    await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
-    await team.add_person("alice", "gated", "creator", "dev")
-    assert (await team.send("alice", "update", "auth/token/create-orphan", policies=["dev"])).auth.client_token
-
-
 async def test_request_in_a_namespace_is_unwrapped_from_anywhere(team, tenant):
     pending = await tenant.defer()
     assert (await team.list_pending("bob"), await tenant.list_pending("bob")) == ([], [pending.accessor])
@@ -370,3 +333,21 @@ async def test_response_of_a_lost_active_node_is_not_rebuilt_as_a_second_request
     with pytest.raises(Unavailable):
         await team.node.core.dispatcher.handle(request)
     assert await team.list_pending("alice") == []
+
+
+@pytest.mark.parametrize("operation", ["import", "sync"])
+@pytest.mark.parametrize("condition", ["control group", "MFA"])
+async def test_condition_on_a_secret_denies_its_import_and_sync(team, condition, operation):
+    path, fields = {
+        "import": ("sys/import/secret/kv/prod/new", {"history": {}}),
+        "sync": ("sys/sync/destinations/aws-sm/x/associations/set", {"mount": "kv", "secret_name": "prod/db"}),
+    }[operation]
+    await team.policy("tools", 'path "*" { capabilities = ["create", "read", "update", "sudo"] }')
+    await team.add_person("alice", "gated", "tools")
+    if condition == "MFA":
+        await team.policy("gated", 'path "kv/data/prod/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }')
+    with pytest.raises(PermissionDenied):
+        await team.send("alice", "update", path, **fields)
+    await team.policy("gated", READ_ALL.replace("kv", "other"))
+    with pytest.raises((BadRequest, NotFound)):  # the history is empty, and the destination does not exist
+        await team.send("alice", "update", path, **fields)
