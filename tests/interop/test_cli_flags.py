@@ -1,12 +1,16 @@
-"""Our CLI has the flags that Vault's help lists, on every command that both have."""
+"""Our CLI has the flags that Vault's help lists, on every command that both have, and the server accepts Vault's `-mfa`."""
 
 import re
 import subprocess
+import time
 
 import pytest
+from support.fakes.authenticator import Authenticator
 from support.servers.conda import find_program
 from support.servers.server import clean_environment
 
+from strongroom_client.settings import Settings
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import CommandGroup
 from strongroom_node.cli.lookup import load_command
 from strongroom_node.cli.tree import COMMANDS
@@ -64,3 +68,25 @@ def test_every_flag_of_vault_is_declared_or_a_listed_exception(tmp_path):
     assert compared > 1500
     assert missing == []
     assert placeholders == set(EXCEPTIONS)
+
+
+def test_vaults_mfa_flag_satisfies_mfa_methods(dev_server, unique, tmp_path):
+    name, root = unique("mfa"), SyncClient(Settings(dev_server.address), dev_server.token)
+    root.call("PUT", f"secret/data/{name}", {"data": {"k": "v"}})
+    policy = f'path "secret/data/{name}" {{ capabilities = ["read"]\n mfa_methods = ["{name}"] }}'
+    root.call("PUT", f"sys/policies/acl/{name}", {"policy": policy})
+    root.call("PUT", f"auth/token/roles/{name}", {"allowed_entity_aliases": [name], "allowed_policies": [name]})
+    auth = root.call("PUT", f"auth/token/create/{name}", {"entity_alias": name}).json()["auth"]
+    fields = root.call("PUT", "identity/mfa/method/totp", {"issuer": "x", "method_name": name, "period": 3600}).data()
+    secret = root.call("PUT", "identity/mfa/method/totp/admin-generate", {**fields, "entity_id": auth["entity_id"]})
+    variables = {"VAULT_ADDR": dev_server.address, "VAULT_TOKEN": auth["client_token"], "CHECKPOINT_DISABLE": "1"}
+
+    def read_secret(*flags):
+        command = [find_program("vault", "vault"), "kv", "get", *flags, "-field=k", f"secret/{name}"]
+        environment = clean_environment(tmp_path, variables)
+        return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+
+    flag = f"-mfa={name}:{Authenticator(secret.data()['url'], time.time).passcode()}"
+    assert "requires MFA" in read_secret().stderr
+    assert read_secret(flag).stdout == "v"
+    assert "code already used" in read_secret(flag).stderr

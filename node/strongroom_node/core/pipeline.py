@@ -199,7 +199,7 @@ class Pipeline:
 
     # --- policy --------------------------------------------------------------------------------------
 
-    async def _authorize(self, request: Request, route: Route | None) -> None:
+    async def _authorize(self, request: Request, route: Route | None, validated_mfa: tuple[str, ...] = ()) -> None:
         declaration = request.declaration
         if declaration is not None and not declaration.needs_policy:
             request.is_allowed = True
@@ -227,8 +227,11 @@ class Pipeline:
         )
         needs_sudo = declaration is not None and declaration.sudo
         request.is_allowed = decision.allowed and (decision.sudo or not needs_sudo)
-        if not request.is_allowed:
-            await self._meet_conditions(request, decision, needs_sudo=needs_sudo)
+        if not request.is_allowed and not await self._meet_conditions(
+            request, decision, validated_mfa, needs_sudo=needs_sudo
+        ):
+            await self._validate_mfa_and_authorize(request, route, decision.mfa_methods)
+            return
         request.granting_policies = decision.granting_policies
         request.granting_namespaces = decision.granting_namespaces
         if decision.page_limit:
@@ -238,21 +241,38 @@ class Pipeline:
         if route is None:
             raise build_no_route_error(request.path)
 
-    async def _meet_conditions(self, request: Request, decision: Decision, *, needs_sudo: bool) -> None:
-        """Raise PermissionDenied for a request that is not allowed, unless it only lacks approval or MFA."""
+    async def _meet_conditions(
+        self, request: Request, decision: Decision, validated_mfa: tuple[str, ...], *, needs_sudo: bool
+    ) -> bool:
+        """Admit a request that only lacks approval, and return False if it still needs MFA. Raises PermissionDenied."""
         if not decision.is_conditional or (needs_sudo and not decision.sudo):
             raise PolicyDenied
         approvals = self._components.approvals
         if decision.control_groups:
             approvals.admit(request, decision)  # may deny here what an older active node would allow
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
+        lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
         # A rebuilt response only reports a write that has committed, for which the passcode was used up.
-        if decision.mfa_methods and not request.written and not approvals.has_passed_mfa(request, decision):
-            await self._require_active()  # only the active node can record the attempt
-            await require_step_up_mfa(self._components, request, decision.mfa_methods)
-            self._authenticate(request)  # the token may have been revoked during a push
+        if lacks_mfa and not request.written and not approvals.has_passed_mfa(request, decision):
+            if validated_mfa:  # the policies changed during the validation, which has used up the passcodes
+                raise PolicyDenied
+            return False
         request.met_conditions = decision.conditions
         request.is_allowed = True
+        return True
+
+    async def _validate_mfa_and_authorize(
+        self, request: Request, route: Route | None, methods: tuple[str, ...]
+    ) -> None:
+        """Validate the second factors, and repeat the checks that a push may have outdated: it can take a minute."""
+        await self._require_active()  # only the active node can record the attempt
+        await require_step_up_mfa(self._components, request, methods)
+        self._authenticate(request)
+        if request.operation is Operation.CREATE:
+            request.operation = _UPDATE
+        self._resolve_create_or_update(request, route)
+        await self._query_create_or_update(request, route)
+        await self._authorize(request, route, methods)
 
     # --- engine --------------------------------------------------------------------------------------
 

@@ -116,6 +116,20 @@ async def test_entity_that_is_disabled_during_the_validation_is_denied(node, ann
         await ann.read(ann.build_headers("phone"))
 
 
+@pytest.mark.parametrize("policy", [guard("phone", path="other"), guard("phone", "key")])
+async def test_policy_that_becomes_stricter_during_the_validation_denies(node, ann, monkeypatch, policy):
+    monkeypatch.setattr(MFAValidator, "validate_all", lambda *_: node.policy("guarded", policy))
+    with pytest.raises(PermissionDenied):
+        await ann.read(ann.build_headers("phone"))
+
+
+async def test_create_does_not_overwrite_a_secret_that_is_written_during_the_validation(node, ann, monkeypatch):
+    path = "secret/data/new"
+    await node.policy("guarded", guard("phone", path=path).replace('"update"', '"create"'))
+    monkeypatch.setattr(MFAValidator, "validate_all", lambda *_: node.request("update", path, data={"k": "first"}))
+    assert isinstance(await node.expect_error("update", path, ann.token, data={"k": "second"}), PermissionDenied)
+
+
 @pytest.mark.parametrize("operation", ["update", "delete"])
 async def test_lost_response_is_not_rebuilt_from_the_write_of_the_passcode_alone(node, ann, operation):
     await node.policy("guarded", guard("phone").replace('"read"', '"delete"'))
