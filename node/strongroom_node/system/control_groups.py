@@ -111,6 +111,12 @@ async def _load_acl(components: Components, request: Request) -> ACL:
     return await components.acl_resolver.load_acl(request.auth, request.identity_policies)
 
 
+async def _admit_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:
+    """Admit any token without a `deny`. A condition on `*` must not keep anyone from finding or stopping a request."""
+    acl = await authorize_self_service(components, request, ignores_conditions=True)
+    return _Reviewer(components, request, acl, reason)
+
+
 def _find_pending(components: Components, request: Request, tx: Transaction | None = None) -> PendingRequest:
     """Return the request that the field `accessor` names, as applied or as a transaction sees it. Raises BadRequest."""
     if not request.get("accessor"):
@@ -140,7 +146,7 @@ async def read_request(engine: "SystemEngine", request: Request) -> Response:
 async def list_pending(engine: "SystemEngine", request: Request) -> Response:
     """Return the requests that the caller has sent or may approve."""
     components, store = engine.components, engine.components.approvals.store
-    reviewer = _Reviewer(components, request, await authorize_self_service(components, request))
+    reviewer = await _admit_reviewer(components, request)
     descriptions = []
     for number, key in enumerate(store.list_keys(), 1):
         pending = store.find_by_key(key)
@@ -182,7 +188,7 @@ async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> 
     components, store = engine.components, engine.components.approvals.store
     reason = request.get("reason", "")
     require_printable_reason(reason)
-    reviewer = _Reviewer(components, request, await authorize_self_service(components, request), reason)
+    reviewer = await _admit_reviewer(components, request, reason)
     with store.view.transaction() as tx:
         pending = _find_pending(components, request, tx)
         if reviewer.is_requester(pending):

@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, PolicyDenie
 from strongroom_node.sdk.request import Operation, Request
 
 
-async def authorize_self_service(components: Components, request: Request) -> ACL:
+async def authorize_self_service(components: Components, request: Request, *, ignores_conditions: bool = False) -> ACL:
     """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` or conditions for the request's path.
 
     The pipeline does not count a use on such paths, so a limited-use token could call them forever and is rejected.
@@ -18,7 +18,7 @@ async def authorize_self_service(components: Components, request: Request) -> AC
         raise BadRequest(f"a token with limited uses cannot call {request.path}")
     acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
     is_denied = acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY
-    if is_denied or acl.find_conditional_permissions(request.operation, request.path):
+    if is_denied or (not ignores_conditions and acl.find_conditional_permissions(request.operation, request.path)):
         raise deny_request(request)
     return acl
 

@@ -89,6 +89,19 @@ async def test_requester_withdraws_a_request(team):
         await team.unwrap(pending)
 
 
+async def test_conditions_do_not_keep_anyone_from_listing_denying_or_withdrawing(team):
+    await team.policy("gated", team.build_rule("*"))
+    await team.policy("approver", 'path "sys/control-group/*" { capabilities = ["update"]\n mfa_methods = ["phone"] }')
+    pending = await team.defer()
+    for name in ("bob", "alice"):
+        assert await team.list_pending(name) == [pending.accessor]
+        await team.send(name, "update", DENY, accessor=pending.accessor)
+    assert await team.list_pending("alice") == []
+    await team.policy("gated", 'path "sys/control-group/pending" { capabilities = ["deny"] }')
+    with pytest.raises(PermissionDenied):
+        await team.list_pending("alice")
+
+
 @pytest.mark.parametrize("path", ["request", "authorize", "deny"])
 async def test_accessor_of_another_kind_of_token_is_invalid(team, path):
     wrapped = (await team.send("root", wrap=60.0)).wrap_info
