@@ -10,6 +10,8 @@ from strongroom_client.response import Response
 REASON_HEADER: Final = "X-Strongroom-Reason"
 POLL_INTERVAL_SECONDS: Final = 2.0
 """People approve within minutes, and each poll is audited."""
+WITHDRAW_TIMEOUT_SECONDS: Final = 2.0
+"""A withdrawal delays a shutdown, and a request that is left behind only expires."""
 
 
 class PendingRequest(NamedTuple):
@@ -31,6 +33,11 @@ class PendingRequest(NamedTuple):
     def status_path(self) -> str:
         """Return the path that reports the state of the request."""
         return f"{self.prefix}sys/control-group/request"
+
+    @property
+    def deny_path(self) -> str:
+        """Return the path at which the requester withdraws the request."""
+        return f"{self.prefix}sys/control-group/deny"
 
     @property
     def unwrap_path(self) -> str:

@@ -11,6 +11,7 @@ from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_client.errors import (
     ApprovalRequired,
+    ClientError,
     ConnectionFailed,
     ContentInvalid,
     NotFound,
@@ -77,7 +78,8 @@ class Session:
         self._addresses = addresses or [settings.address]
         self._endpoints = self._create_endpoints()
         self._extra_headers: dict[str, str] = {}
-        self._waits_for_approval = False
+        self._on_pending: Callable[[str], None] | None = None
+        """Set only if requests wait for their approval."""
         self._slots = asyncio.Semaphore(connections_max)
         if any(endpoint.address.scheme == "https" for endpoint in self._endpoints):
             self.transport.load_tls()  # report a bad file now, not at the first request
@@ -93,13 +95,14 @@ class Session:
         session._endpoints = session._create_endpoints()  # noqa: SLF001 -- a copy
         return session
 
-    def with_approval(self, reason: str = "") -> Self:
+    def with_approval(self, reason: str = "", *, on_pending: Callable[[str], None] = lambda _: None) -> Self:
         """Return a view whose requests wait for their approval, and then continue. Do not close it.
 
-        Approvers see `reason`. A request that is denied or expires raises RequestRejected.
+        Approvers see `reason`. `on_pending` is called with the accessor of each request that starts to wait. A request
+        that is denied or expires raises RequestRejected, and one whose task is cancelled is withdrawn.
         """
         session = self._with_header(approval.REASON_HEADER, approval.encode_reason(reason))
-        session._waits_for_approval = True  # noqa: SLF001 -- a copy
+        session._on_pending = on_pending  # noqa: SLF001 -- a copy
         return session
 
     def with_mfa(self, *credentials: str) -> Self:
@@ -110,7 +113,8 @@ class Session:
 
     def _with_header(self, name: str, value: str) -> Self:
         session = copy.copy(self)
-        session._extra_headers = {**self._extra_headers, name: value}  # noqa: SLF001 -- a copy
+        headers = {**self._extra_headers, name: value}
+        session._extra_headers = {key: text for key, text in headers.items() if text}  # noqa: SLF001 -- a copy
         return session
 
     async def close(self) -> None:
@@ -171,10 +175,22 @@ class Session:
         return await send(await self.tokens.get_token())
 
     async def _run_after_approval(self, description: str, pending: approval.PendingRequest, token: str) -> Response:
-        """Wait for the decision on a request, also through an outage, and run it. Unwrapping reports a denial."""
-        if not self._waits_for_approval:
+        """Wait for the decision on a request, and run it. Unwrapping reports a denial."""
+        if self._on_pending is None:
             message = f"{description}: the request needs approval; its accessor is {pending.accessor}"
             raise ApprovalRequired(message, accessor=pending.accessor, wrapping_token=pending.token)
+        self._on_pending(pending.accessor)
+        try:
+            await self._wait_for_decision(pending, token)
+        except (asyncio.CancelledError, ClientError):  # nothing else has the token, so an approval would be in vain
+            with contextlib.suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(approval.WITHDRAW_TIMEOUT_SECONDS):
+                    await self.request("PUT", pending.deny_path, {"accessor": pending.accessor}, token=token, retries=0)
+            raise
+        return await self.request("PUT", pending.unwrap_path, {"token": pending.token}, token=token)
+
+    async def _wait_for_decision(self, pending: approval.PendingRequest, token: str) -> None:
+        """Poll until a request is approved or denied, or has expired, also through an outage."""
         deadline, body = self.clock.monotonic() + pending.ttl_seconds, {"accessor": pending.accessor}
         while self.clock.monotonic() < deadline:
             try:
@@ -186,7 +202,6 @@ class Session:
                 if response.data().get("status") != "pending":
                     break
             await self.clock.sleep(approval.POLL_INTERVAL_SECONDS)
-        return await self.request("PUT", pending.unwrap_path, {"token": pending.token}, token=token)
 
     async def forward(self, method: str, target: str, headers: HeaderPairs, body: bytes = b"") -> Response:
         """Send a request once, as it is, and return the response whatever its status. Raises ConnectionFailed.

@@ -1,5 +1,6 @@
 """The CLI and the async client report a request that needs approval, or wait for it, against a real server."""
 
+import asyncio
 import io
 import json
 import secrets
@@ -163,6 +164,17 @@ async def test_async_client_raises_unless_it_is_told_to_wait(team):
         assert team.run("ann", "approval", "deny", raised.value.accessor).code == 0
         with pytest.raises(RequestRejected, match="denied by bob: no"):
             await client.with_approval().read("kv/db")
+
+
+async def test_cancelled_task_withdraws_its_request(team):
+    accessors = asyncio.Queue()
+    async with team.open_client() as client:
+        task = asyncio.create_task(client.with_approval(on_pending=accessors.put_nowait).read("kv/db"))
+        assert [await accessors.get()] == [request["accessor"] for request in team.list_pending()]
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+    assert team.list_pending() == []
 
 
 async def test_both_clients_send_mfa_credentials(team):

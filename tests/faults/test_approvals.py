@@ -1,5 +1,6 @@
 """On three nodes, an approved request runs at most once, whatever happens to the active node during its unwraps."""
 
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -8,7 +9,7 @@ import pytest
 from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Unanswered, running_cluster
 from support.harness.clusters.workers import only_workers, workers
 from support.servers.released import unpack
-from support.servers.server import BINARY
+from support.servers.server import BINARY, clean_environment
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -83,6 +84,26 @@ def test_concurrent_unwraps_and_a_killed_leader_run_each_write_at_most_once(tmp_
             assert writes or set(statuses) - {400}, "a request may be lost only if an unwrap reports an unknown result"
             assert unwrap(active, token) == 400
         assert any(future.result() == 503 for attempts in futures for future in attempts)
+
+
+def test_waiting_command_continues_through_a_failover(tmp_path):
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        wait_for_format(cluster)
+        requester, approver = set_up(cluster)
+        active, standby = cluster.leader(), cluster.standbys()[0]
+        cluster.root(active, "POST", "kv/data/x", {"data": {"k": "v"}})
+        environment = clean_environment(tmp_path, {"VAULT_ADDR": standby.address, "VAULT_TOKEN": requester})
+        command = [BINARY, "kv", "get", "-wait-for-approval", "-field=k", "kv/x"]
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            try:
+                assert b"needs approval" in process.stderr.readline()
+                cluster.kill(active)
+                active = cluster.leader()
+                (request,) = active.request("GET", "sys/control-group/pending", None, approver).data["requests"]
+                active.request("POST", "sys/control-group/authorize", {"accessor": request["accessor"]}, approver)
+                assert (process.communicate(timeout=120)[0], process.returncode) == (b"v", 0)
+            finally:
+                process.kill()
 
 
 def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):

@@ -62,7 +62,8 @@ class Fetcher:
 
     def __init__(self, runtime: Runtime, session: Session) -> None:
         self._runtime = runtime
-        self._session = session
+        # Otherwise each retry of a controlled request would add another one for the approvers.
+        self._session = session.with_approval(on_pending=_log_pending_request)
 
     async def find_api_path(self, dependency: Dependency) -> str:
         """Return the API path of a read or a listing, or "" for any other dependency."""
@@ -171,6 +172,10 @@ class Fetcher:
     def _plan_poll(self) -> Refresh:
         interval = self._runtime.config.template_config.static_secret_render_interval
         return Refresh("poll", compute_poll_delay(interval, self._runtime.clock.random()))
+
+
+def _log_pending_request(accessor: str) -> None:
+    _log.warning("waiting for the approval of a request", accessor=accessor)
 
 
 def _parse_secret(response: Response) -> Secret:

@@ -35,7 +35,7 @@ def handle_pending_request(context: Context, client: SyncClient, path: str, resp
         _wait_for_decision(client, pending)
     except BaseException:  # nothing else has the token, so approving the request would be in vain
         with suppress(ClientError):
-            client.call("PUT", f"{pending.prefix}sys/control-group/deny", {"accessor": pending.accessor})
+            client.call("PUT", pending.deny_path, {"accessor": pending.accessor})
         raise
     return client.call("PUT", pending.unwrap_path, {"token": pending.token}, not_found_ok=True)
 

@@ -36,6 +36,23 @@ async def test_a_revoked_lease_is_replaced(app):
         assert app.write("sys/leases/lookup", lease_id=second)["ttl"] > 0
 
 
+async def test_template_sends_one_controlled_request_and_renders_after_its_approval(app, log):
+    app.put("a", "MARKED")
+    approver, clock = app.require_approval(), ManualClock()
+
+    def list_pending():
+        return approver.call("GET", "sys/control-group/pending").data()["requests"]
+
+    async with running_agent(app.configure(app.template("out", app.value_of("a"))), clock) as agent:
+        await agent.wait_for(list_pending, step=0.1)
+        retries_due = clock.monotonic() + 30
+        await agent.wait_for(lambda: clock.monotonic() > retries_due, step=1)
+        (request,) = list_pending()
+        approver.call("PUT", "sys/control-group/authorize", {"accessor": request["accessor"]})
+        assert await wait_for_new(agent, app, "out", step=0.1) == "MARKED"
+    assert request["accessor"] in log.getvalue()
+
+
 async def test_a_revoked_token_is_replaced_with_its_leases(app):
     app.put("a", "MARKED-1")
     config = app.configure(app.template("lease", add_leased_secret(app)), app.template("static", app.value_of("a")))

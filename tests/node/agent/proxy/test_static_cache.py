@@ -42,6 +42,18 @@ async def test_a_request_with_mfa_credentials_is_never_served_from_the_cache(app
             assert not is_hit(await proxy.get(path, X_Vault_MFA="phone:123456"))
 
 
+async def test_new_control_group_evicts_the_entry_and_an_approved_read_is_not_cached(app, path):
+    async with running_proxy(app, STATIC, AUTO_TOKEN) as proxy:
+        await proxy.get_until(path, is_hit)
+        approver = app.require_approval()
+        response = await proxy.get_until(path, lambda response: response.get_header("X-Strongroom-Approval"))
+        pending = response.json()["wrap_info"]
+        approver.call("PUT", "sys/control-group/authorize", {"accessor": pending["accessor"]})
+        assert get_value(await proxy.call("PUT", "sys/wrapping/unwrap", {"token": pending["token"]})) == "MARKED"
+        assert (await proxy.call("PUT", "sys/wrapping/unwrap", {"token": pending["token"]})).status == 400
+        assert (await proxy.get(path)).json()["wrap_info"]["accessor"] != pending["accessor"]
+
+
 async def test_a_client_reads_its_own_writes(app, path):
     async with running_proxy(app, STATIC, AUTO_TOKEN) as proxy:
         for value in range(5):

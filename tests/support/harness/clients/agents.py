@@ -60,6 +60,18 @@ class Application:
         rules = "".join(f'path "{path}" {{ capabilities = {capabilities} }}\n' for path in paths)
         self.write(f"sys/policies/acl/{self.name}", policy=rules)
 
+    def require_approval(self) -> SyncClient:
+        """Put a control group on the secrets, and return the client of its only approver."""
+        name = self.name
+        group = f'control_group {{ factor "f" {{ identity {{ group_names = ["{name}"]\n approvals = 1 }} }} }}'
+        rules = f'path "{self.kv}/data/{name}/*" {{ capabilities = ["read"]\n {group} }}\n'
+        rules += 'path "sys/control-group/authorize" { capabilities = ["update"] }'
+        self.write(f"sys/policies/acl/{name}", policy=rules)
+        self.write(f"auth/token/roles/{name}", allowed_entity_aliases=[name], allowed_policies=[name])
+        auth = self.root.call("PUT", f"auth/token/create/{name}", {"entity_alias": name}).json()["auth"]
+        self.write("identity/group", name=name, member_entity_ids=[auth["entity_id"]])
+        return self.root.with_token(auth["client_token"])
+
     def put(self, key: str, value: object) -> None:
         self.write(f"{self.kv}/data/{self.name}/{key}", data={"value": value})
 
