@@ -71,7 +71,17 @@ export async function send(request) {
 		const outcome = isRead ? "" : " The request may or may not have been applied.";
 		throw new APIError(0, `The server is unreachable.${outcome}`, request);
 	}
-	return decodeResponse(request, response, text, isRead);
+	const decoded = decodeResponse(request, response, text, isRead);
+	if (response.headers.has("X-Strongroom-Approval")) await rejectPendingRequest(request, decoded.wrap_info);
+	return decoded;
+}
+
+/** Withdraw a request that a control group holds back, and throw: a page would take its 200 for success. */
+async function rejectPendingRequest(request, { accessor }) {
+	const withdrawal = { ...request, method: "POST", path: "sys/control-group/deny", query: {}, body: { accessor } };
+	await send(withdrawal).catch(() => {}); // a request that is left behind only expires
+	const message = "This request needs approval and has not run. Send it with the CLI and -wait-for-approval.";
+	throw new APIError(400, message, request);
 }
 
 function decodeResponse(request, response, text, isRead) {
