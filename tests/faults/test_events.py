@@ -14,7 +14,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400
 
 async def test_subscribers_resume_under_500_writes_per_second(tmp_path):
     with running_cluster(tmp_path, extra="workers = 1") as cluster:
-        await check_events(cluster, rate=500, writes=5000)
+        achieved_rate = await check_events(cluster, rate=550, writes=5000)
+    if achieved_rate < 500:  # depends on the machine, so it is not a failure
+        pytest.skip(f"no event was lost, but this machine reached only {achieved_rate:.0f} writes per second")
 
 
 async def test_subscribers_resume_through_workers(tmp_path):

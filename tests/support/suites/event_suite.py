@@ -12,6 +12,8 @@ from support.harness.polling import wait_until
 
 WRITERS = 32
 PREFIXES = ("open", "hidden")
+FINAL_CODES = (400, 403, 4403, 4410)
+"""The statuses and close codes after which a real client would not resume."""
 
 
 class _Writers:
@@ -28,6 +30,10 @@ class _Writers:
     @property
     def count(self) -> int:
         return sum(map(len, self.acknowledged))
+
+    def measure_rate(self) -> float:
+        """Return the acknowledged writes per second since the start."""
+        return self.count / (time.monotonic() - self._started_at)
 
     async def run(self) -> None:
         async with aiohttp.ClientSession(headers={"X-Vault-Token": self._cluster.token}) as session:
@@ -47,17 +53,24 @@ class _Writers:
 async def _follow(cluster: Cluster, token: str, position: str, first_node, paths: list[str]) -> None:
     """Receive events up to the final one, and resume on the next node after each disconnect."""
     for node in itertools.chain([first_node], itertools.cycle(cluster)):
-        with suppress(aiohttp.ClientError, SubscriptionClosed):
+        try:
             async with subscribe(node.address, token, after=position) as subscriber:
                 while (path := await subscriber.receive_path()) != "kv/open/final":
                     paths.append(path)
                     position = subscriber.position
                 return
+        except (aiohttp.ClientError, SubscriptionClosed) as error:
+            code = error.code if isinstance(error, SubscriptionClosed) else getattr(error, "status", None)
+            if code in FINAL_CODES:
+                raise
         await asyncio.sleep(0.05)
 
 
-async def check_events(cluster: Cluster, rate: int, writes: int) -> None:
-    """Kill the leader half-way through about `writes` writes at `rate` per second, with a subscriber on each node."""
+async def check_events(cluster: Cluster, rate: int, writes: int) -> float:
+    """Kill the leader half-way through about `writes` writes at `rate` per second, with a subscriber on each node.
+
+    Return the rate that was achieved when the leader was killed.
+    """
     leader = cluster.leader()
     cluster.root(leader, "PUT", "sys/mounts/kv", {"type": "kv"})
     cluster.root(leader, "PUT", "kv/early", {"a": "b"})  # this node finds recording off, and is not the one to start it
@@ -75,6 +88,7 @@ async def check_events(cluster: Cluster, rate: int, writes: int) -> None:
             tasks.create_task(_follow(cluster, token, position, node, paths))
         writing = tasks.create_task(writers.run())
         await wait_until(lambda: writers.count >= writes // 2)
+        achieved_rate = writers.measure_rate()
         cluster.kill(leader)
         await wait_until(lambda: writers.count >= writes)
         writers.is_stopped = True
@@ -87,3 +101,4 @@ async def check_events(cluster: Cluster, rate: int, writes: int) -> None:
     for paths in writers.acknowledged:
         numbers = [order[path] for path in paths if "/open/" in path]
         assert numbers == sorted(numbers), "a write that follows another one's response comes after it"
+    return achieved_rate
