@@ -85,6 +85,23 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
+      - alert: StrongroomWebhookFailing
+        # Retries are at most five minutes apart.
+        expr: |-
+          sum by (job, webhook) (increase(vault_webhooks_attempts{outcome="failure"}[10m])) > 0
+          and max by (job, webhook) (vault_webhooks_queued) > 0
+          unless sum by (job, webhook) (increase(vault_webhooks_attempts{outcome="success"}[10m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "the receiver of the webhook {{ $labels.webhook }} accepts no events", runbook: runbooks/StrongroomWebhookFailing.md}
+      - alert: StrongroomWebhookLostEvents
+        # The series appears with the first loss, which `increase` does not count.
+        expr: |-
+          sum by (job, webhook) (
+            increase(vault_webhooks_lost[30m]) > 0 or (vault_webhooks_lost unless vault_webhooks_lost offset 30m)
+          )
+        labels: {severity: warning}
+        annotations: {summary: "the webhook {{ $labels.webhook }} has lost events", runbook: runbooks/StrongroomWebhookLostEvents.md}
       - alert: StrongroomOnHold
         expr: max by (job) (vault_core_on_hold) == 1
         for: 1h

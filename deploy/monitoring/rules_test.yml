@@ -129,6 +129,28 @@ tests:
       - {eval_time: 75m, alertname: StrongroomOnHold, exp_alerts: []}
   - interval: 1m
     input_series:
+      - {series: 'vault_webhooks_attempts{job="strongroom", instance="one:8200", webhook="chat", outcome="failure"}', values: '0+1x60'}
+      - {series: 'vault_webhooks_attempts{job="strongroom", instance="one:8200", webhook="chat", outcome="success"}', values: '0x30 1+1x30'}
+      - {series: 'vault_webhooks_queued{job="strongroom", instance="one:8200", webhook="chat"}', values: '3x60'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: StrongroomWebhookFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, webhook: chat, severity: warning}
+            exp_annotations: {summary: "the receiver of the webhook chat accepts no events", runbook: runbooks/StrongroomWebhookFailing.md}
+      - {eval_time: 50m, alertname: StrongroomWebhookFailing, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_webhooks_lost{job="strongroom", instance="one:8200", webhook="chat", reason="gap"}', values: '_x10 1x50'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomWebhookLostEvents
+        exp_alerts:
+          - exp_labels: {job: strongroom, webhook: chat, severity: warning}
+            exp_annotations: {summary: "the webhook chat has lost events", runbook: runbooks/StrongroomWebhookLostEvents.md}
+      - {eval_time: 50m, alertname: StrongroomWebhookLostEvents, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_seal_unreachable_time{job="strongroom", instance="one:8200"}', values: '0 0 3600001x30'}
     alert_rule_test:
       - eval_time: 5m
