@@ -124,6 +124,36 @@ async def test_subscribing_needs_read_and_starts_no_recording_without_it(node):
     assert not node.log.is_recording
 
 
+async def test_tenant_cannot_start_the_recording_for_the_cluster(node):
+    await create_namespaces(node, "a")
+    token = await create_token(node, "a/", format_policy())
+    assert await get_rejection_status(node, token, prefix="a/") == 400
+    assert not node.log.is_recording
+    await node.request("update", "sys/events/recording")
+    async with node.subscribe(token, prefix="a/") as subscriber:
+        assert subscriber.position == node.log.get_position()
+
+
+async def test_deny_rule_covers_every_spelling_of_the_path(node):
+    rules = format_policy("sys/policies/*") + 'path "sys/policies/acl/hidden" { capabilities = ["deny"] }'
+    async with node.subscribe(await create_token(node, "", rules)) as subscriber:
+        for name in ("HIDDEN", "visible"):
+            await node.events.send("policy", {"path": f"sys/policies/acl/{name}"})
+        assert await subscriber.receive_path() == "sys/policies/acl/visible"
+
+
+async def test_locked_descendant_sends_no_events(node):
+    await create_namespaces(node, "a")
+    await node.request("update", "a/sys/mounts/secret", **KV_V2)
+    await node.log.start_recording()
+    position = node.log.get_position()
+    for prefix in ("a/", ""):
+        await node.put("app", prefix)
+    await node.request("update", "sys/namespaces/api-lock/lock/a")
+    async with node.subscribe("root", namespaces="*", after=position) as subscriber:
+        assert await subscriber.receive_path() == "secret/data/app"
+
+
 @pytest.mark.parametrize("cause", ["revoked", "expired", "entity disabled", "policy"])
 async def test_subscription_closes_when_its_token_loses_access(node, monkeypatch, cause):
     await node.request("update", "auth/token/roles/app", allowed_entity_aliases="app", allowed_policies="admin")
@@ -207,6 +237,7 @@ async def test_namespaces_select_descendants_and_never_other_tenants(node):
     for prefix in ("a/", "a/c/", "a/d/", "ab/"):
         await node.request("update", f"{prefix}sys/mounts/secret", **KV_V2)
     token = await create_token(node, "a/", format_policy("secret/*") + format_policy("c/secret/*"))
+    await node.log.start_recording()
     async with (
         node.subscribe(token, prefix="a/") as own,
         node.subscribe(token, prefix="a/", namespaces="*,../ab") as tree,

@@ -85,6 +85,14 @@ async def test_webhooks_are_limited(hook, monkeypatch):
     assert "at most 1 webhooks" in str(error)
 
 
+async def test_recording_cannot_be_stopped_while_a_webhook_exists(hook):
+    await hook.create()
+    assert "delete them first: chat" in str(await hook.node.expect_error("delete", "sys/events/recording"))
+    await hook.node.request("delete", hook.path)
+    await hook.node.request("delete", "sys/events/recording")
+    assert not hook.node.core.components.node.event_log.is_recording
+
+
 async def test_webhook_needs_sudo_in_the_root_namespace(hook):
     settings = {"url": hook.receiver.url, "event_types": "*"}
     await hook.node.policy("admin", 'path "sys/*" { capabilities = ["create", "update"] }')

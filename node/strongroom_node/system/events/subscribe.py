@@ -37,6 +37,8 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     position: str = request.get("after", "")
     if position and not _can_resume(feed.log, position):
         raise BadRequest(LOST_MESSAGE)
+    if request.auth.namespace and not feed.log.is_recording:  # recording makes every tenant's writes more expensive
+        raise BadRequest("this cluster does not record events: an operator must first write to sys/events/recording")
     await feed.prepare_subscription()
     if not (position := position or feed.log.get_position()):
         raise Unavailable("the recording of events was stopped during this request; retry")
@@ -78,6 +80,8 @@ async def start_recording(engine: "SystemEngine", _request: Request) -> None:
 
 async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
     """Stop recording events, which closes all subscriptions."""
+    if names := engine.core.webhooks.store.list_ids():  # they would lose events, and start the recording again
+        raise BadRequest(f"these webhooks need the recording, so delete them first: {', '.join(names)}")
     await engine.components.node.event_log.stop_recording()
 
 
@@ -113,6 +117,6 @@ PATHS = (
             "position": Text("ID of the latest event."),
             "window": Int("Number of latest events that a subscriber can resume from."),
         },
-        help="Start or stop recording events. The first subscription also starts it.",
+        help="Start or stop recording events. A subscription with a token of the root namespace also starts it.",
     ),
 )
