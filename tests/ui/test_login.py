@@ -179,10 +179,13 @@ def test_oidc_login_works_on_an_advertised_mount(open_tab, api):
             default_role="staff",
         )
         callback = f"{api.address}/ui/vault/auth/{mount}/oidc/callback"
-        api.write(f"auth/{mount}/role/staff", user_claim="sub", allowed_redirect_uris=[callback])
+        api.write(f"auth/{mount}/role/staff", user_claim="sub", callback_mode="device")
         tab = open_tab(ignore_https_errors=True)
         tab.load()
         tab.page.get_by_label("Method").select_option(f"{mount}/")
+        tab.click("Log in")
+        expect(tab.page.get_by_role("alert")).to_contain_text("needs a role with callback_mode=client")
+        api.write(f"auth/{mount}/role/staff", allowed_redirect_uris=[callback])
         tab.click("Log in")
         expect(tab.page.get_by_role("banner")).to_contain_text(f"{mount}-ann")
         tab.page.context.close()  # its connections would keep the provider from stopping

@@ -62,17 +62,18 @@ class DeclaredDevices:
     async def apply(self) -> None:
         """Enable or update the declared devices in one transaction, on the primary's active node.
 
-        Raises BadRequest if a device cannot be enabled; the others are enabled nevertheless.
+        Raises BadRequest if a device cannot be enabled. The others are enabled nevertheless, unless a stanza was also
+        removed: then nothing changes until the conflict is resolved.
         """
         if not self.by_path and not any(device.is_declared for device in self._table.all().values()):
             return
         removed_paths = frozenset(self._removed_paths)
         failures: list[str] = []
         before, after = await self._table.update(lambda devices: self._merge(devices, removed_paths, failures))
-        self._removed_paths -= removed_paths
         self._log_changes(before, after)
         if failures:
             raise BadRequest("; ".join(failures))
+        self._removed_paths -= removed_paths
 
     async def apply_or_log(self) -> None:
         """Apply the stanzas, and log a conflict. It must not stop the node, whose API is needed to resolve it."""
@@ -118,14 +119,17 @@ class DeclaredDevices:
         self, devices: Mapping[str, AuditDevice], removed_paths: Collection[str], failures: list[str]
     ) -> dict[str, AuditDevice]:
         """Return the table with the stanzas applied. Append a message to `failures` for each one that cannot be."""
-        merged = {path: device for path, device in devices.items() if path not in removed_paths}
+        # A device from the API outlives a stanza that had its path but never took effect.
+        merged = {
+            path: device for path, device in devices.items() if not (device.is_declared and path in removed_paths)
+        }
         for path, declaration in self.by_path.items():
             try:
                 merged[path] = self._build_device(declaration, merged)
             except BadRequest as error:
                 failures.append(f'{declaration.location}: audit device "{path}": {error}')
         # A stanza that was renamed must not leave the cluster with neither its old device nor its new one.
-        return dict(devices) if failures and removed_paths else merged
+        return dict(devices) if failures and devices.keys() - merged.keys() else merged
 
     def _build_device(self, declaration: DeviceDeclaration, devices: Mapping[str, AuditDevice]) -> AuditDevice:
         """Build the device of a stanza. One that is already enabled keeps its salt and its undelivered records."""

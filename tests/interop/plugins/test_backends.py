@@ -4,6 +4,7 @@ import secrets
 
 import pytest
 from support.harness.clusters.plugin_server import running_plugin_server
+from support.harness.inline_auth import build_inline_headers
 from support.harness.polling import wait_for
 from support.servers.go_plugins import build_for_openbao, build_plugin
 
@@ -198,6 +199,17 @@ def test_login_issues_a_token_that_the_plugin_renews(server, mount):
     response = server.request("POST", "auth/token/renew-self", auth["client_token"])
     assert response.status == 500
     assert "policies have changed" in response.errors
+
+
+def test_inline_login_reads_a_secret_and_has_a_leased_one_revoked(server, mount):
+    if server.product == "vault":
+        pytest.skip("Vault has no inline authentication")
+    server.write("sys/policies/acl/inline", policy='path "*" { capabilities = ["read"] }')
+    server.write(f"auth/{mount}/users/job", token_policies=["inline"])
+    headers = build_inline_headers(f"auth/{mount}/login", name="job", password="correct")
+    assert server.request("GET", f"{mount}/echo/a", "", headers).data["display_name"] == f"{mount}-job"
+    assert "cannot generate leases" in server.request("GET", f"{mount}/creds/job", "", headers).errors
+    assert server.request("GET", f"{mount}/items/accounts/job").status == 404
 
 
 def test_login_is_rejected_or_limited(server, mount):

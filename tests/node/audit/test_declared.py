@@ -126,6 +126,25 @@ async def test_renamed_stanza_that_conflicts_keeps_the_old_device(node, rules):
     assert set(get_devices(node)) == {"api/", "main/"}
 
 
+async def test_renamed_stanza_removes_the_old_device_once_its_conflict_is_resolved(node, rules):
+    await node.request("update", "sys/audit/api", type="file", options={"file_path": "discard"})
+    manager = node.core.audit_manager
+    for name in ("api/inner", "other"):
+        manager.reload(rules(format_stanza("discard", name)))
+        await manager.declared.apply_or_log()
+    assert set(get_devices(node)) == {"api/", "other/"}
+
+
+async def test_removing_a_stanza_that_never_took_effect_keeps_the_device_from_the_api(node, rules, monkeypatch):
+    await node.request("update", "sys/audit/api", type="file", options={"file_path": "discard"})
+    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
+    manager, main = node.core.audit_manager, format_stanza("discard")
+    for text in (main + format_stanza("discard", "api", "log_raw = true"), main):
+        manager.reload(rules(text))
+        await manager.declared.apply_or_log()
+    assert set(get_devices(node)) == {"api/", "main/"}
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [

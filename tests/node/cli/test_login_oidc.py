@@ -1,6 +1,7 @@
 """`login -method=oidc` end to end, with a real server, a real provider and a scripted browser."""
 
 import os
+import socket
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -119,3 +120,30 @@ def test_device_login_polls_until_the_server_issues_a_token(strongroom, vault, m
     outcome = strongroom(*words, VAULT_MAX_RETRIES="0")
     assert (outcome.code, outcome.out.strip(), intervals) == (0, "t", [2, 2, 7, 7]), outcome.err
     assert "Your code is AB-CD." in outcome.err
+
+
+def test_device_login_without_callbackmode_frees_its_port_before_polling(strongroom, vault, monkeypatch) -> None:
+    started = {"auth_url": "https://id.example/", "user_code": "AB-CD", "state": "s", "poll_interval": "2"}
+    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": started})
+    vault.answer("PUT", "auth/oidc/oidc/poll", {"auth": {"client_token": "t"}})
+    port = free_port()
+
+    def listen_as_another_user(_seconds):
+        socket.create_server(("127.0.0.1", port)).close()
+
+    monkeypatch.setattr(login_oidc, "time", SimpleNamespace(sleep=listen_as_another_user, monotonic=lambda: 0.0))
+    outcome = strongroom("login", "-method=oidc", "-token-only", f"port={port}", "skip_browser=true")
+    assert (outcome.code, outcome.out.strip()) == (0, "t"), outcome.err
+
+
+@pytest.mark.parametrize(
+    ("port", "uri"),
+    [
+        ("443", "https://vault.example:443/v1/team/auth/oidc/oidc/callback"),
+        ("8200/v1/auth/sso", "https://vault.example:8200/v1/auth/sso/oidc/callback"),
+    ],
+)
+def test_direct_login_returns_to_the_mount_at_the_callback_port(strongroom, vault, port, uri) -> None:
+    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": ""}})
+    words = ("callbackmode=direct", "callbackmethod=https", "callbackhost=vault.example", f"callbackport={port}")
+    assert uri in strongroom("login", "-method=oidc", *words, VAULT_NAMESPACE="team").err

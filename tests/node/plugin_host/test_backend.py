@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 from structlog.testing import capture_logs
 from support.fakes.plugin import install_fake_plugin
+from support.harness.inline_auth import build_inline_headers
 from support.harness.node import running_node
 from support.harness.plugins import list_plugin_processes
 from support.harness.polling import wait_until
@@ -140,6 +141,26 @@ async def test_login_is_limited_like_that_of_a_built_in_method(node):
 
     auth = (await node.request("update", "auth/fake/login", "", reply=encode_reply(auth=PluginAuth()))).auth
     assert isinstance(await node.expect_error("update", "auth/token/renew-self", auth.client_token), BadRequest)
+
+
+async def test_inline_login_reaches_a_plugin_and_gets_neither_a_lease_nor_a_token(node):
+    await node.request("update", "sys/auth/fake", type="fake")
+    await node.policy("p", 'path "fake/*" { capabilities = ["read"] }')
+    login = encode_reply(auth=PluginAuth(YEAR, policies=["p"]))
+    headers = build_inline_headers("auth/fake/login", reply=login)
+
+    async def send(operation, path, **data):
+        return await node.core.dispatcher.handle(Request(operation, path, data, headers=headers))
+
+    assert (await send(Operation.READ, "fake/describe")).data["request"]["display_name"] == "fake"
+    with pytest.raises(BadRequest, match="cannot generate leases"):
+        await send(Operation.READ, "fake/creds", reply=encode_reply(secret=PluginSecret(YEAR)))
+    assert (await node.request("read", "fake/items/revoke")).data["path"] == "creds"
+    with pytest.raises(BadRequest, match="cannot generate tokens"):
+        await send(Operation.UPDATE, "auth/fake/login", reply=login)
+    headers = build_inline_headers("auth/fake/other", reply=login)
+    with pytest.raises(PermissionDenied):
+        await send(Operation.READ, "fake/describe")
 
 
 async def test_raw_body_is_wrapped_and_the_shorter_wrapping_ttl_applies(node):

@@ -123,6 +123,19 @@ async def test_request_that_would_create_a_token_is_rejected(node, path):
         await send(node, HEADERS, "update", path)
 
 
+@pytest.mark.parametrize(("operation", "path"), [("update", "sys/watch"), ("read", "sys/events/subscribe/*")])
+async def test_stream_that_would_outlive_the_token_is_rejected(node, operation, path):
+    with pytest.raises(BadRequest, match="inline authentication cannot"):
+        await send(node, HEADERS, operation, path)
+    assert not (await node.request("read", "sys/events/recording")).data["enabled"]
+
+
+async def test_bound_cidrs_of_the_role_apply(node):
+    await node.request("update", "auth/jwt/role/ci", **JWT_ROLE, token_bound_cidrs="127.0.0.2/32")
+    with pytest.raises(PermissionDenied):
+        await send(node, HEADERS)
+
+
 async def test_cubbyhole_is_not_written(node):
     with pytest.raises(BadRequest):
         await send(node, HEADERS, "update", "cubbyhole/a", data={"a": "b"})

@@ -20,7 +20,7 @@ def build_message_page(status: int, text: str) -> Response:
 
 
 def build_confirmation_page(role: str, address: str, method: str, fields: Mapping[str, str]) -> Response:
-    """Build the page on which the user confirms a login (RFC 8628, section 5.4). It submits `fields` again."""
+    """Build the page on which the user confirms a login (RFC 8628, section 5.4). It submits `fields`."""
     inputs = "".join(
         f'<input type="hidden" name="{name}" value="{escape(value)}">' for name, value in fields.items() if value
     )
@@ -29,7 +29,7 @@ def build_confirmation_page(role: str, address: str, method: str, fields: Mappin
         f"<p>A client at <b>{escape(address or 'an unknown address')}</b> wants to log in as you, with the role"
         f" <b>{escape(role)}</b>.</p><p>Confirm only if you have just started this login yourself. If you received the"
         " link from another person, close this page: that person would get your access.</p>"
-        f'<form method="{method}">{inputs}<button name="confirmation" value="true">Confirm login</button></form>',
+        f'<form method="{method}">{inputs}<button>Confirm login</button></form>',
     )
 
 

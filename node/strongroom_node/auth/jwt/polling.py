@@ -4,6 +4,7 @@ In the `direct` mode, the provider redirects the browser to the server. The `dev
 `client` mode, nothing is stored until the provider has confirmed the user, and any active node can continue a login.
 """
 
+import hmac
 from typing import Any, Final
 
 import msgspec
@@ -74,8 +75,10 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
         raise BadRequest(f"{FAILED} The provider reported {error if is_code else 'an error'}.")
     is_post = request.operation is Operation.UPDATE
     code, id_token = request.get("code", ""), request.get("id_token", "") if is_post else ""
-    if not (request.get("confirmation", "") or role.oidc_disable_confirmation):
-        fields = {"state": request.get("state"), "code": code, "id_token": id_token}
+    confirmation = _derive_confirmation(issuer, pending_login, code, id_token)
+    is_confirmed = hmac.compare_digest(request.get("confirmation", "").encode(errors="replace"), confirmation.encode())
+    if not (is_confirmed or role.oidc_disable_confirmation):
+        fields = {"state": request.get("state"), "code": code, "id_token": id_token, "confirmation": confirmation}
         method = "post" if is_post else "get"
         return pages.build_confirmation_page(pending_login.role, pending_login.client_address, method, fields)
     login = await exchange.redeem_code(engine, issuer, pending_login, role, code, id_token)
@@ -87,6 +90,16 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
         tx.put(pending_login.result_key, msgspec.msgpack.encode(confirmed))
     await tx.commit()
     return pages.build_message_page(200, "Return to your terminal to finish the login.")
+
+
+def _derive_confirmation(issuer: TokenIssuer, pending_login: OAuthState, code: str, id_token: str) -> str:
+    """Derive the value that the confirmation page submits.
+
+    The client composes the link that the user opens. With a value that it could predict, and a provider that allows
+    parameters in a redirect URI, it could skip the page.
+    """
+    callback = pending_login.id + f"{code} {id_token}".encode(errors="replace")
+    return state.derive_secret(issuer.config.state_key, "confirmation", callback)
 
 
 async def poll(engine: JWTEngine, request: Request) -> Response | None:

@@ -108,7 +108,7 @@ def decode_state(key: bytes, text: str, now: float) -> OAuthState | None:
 
 
 def derive_secret(key: bytes, purpose: str, value: bytes) -> str:
-    """Derive a secret from the state key: a login's nonce, its PKCE verifier or its client nonce hash."""
+    """Derive a secret from the state key: a login's nonce, PKCE verifier, confirmation or client nonce hash."""
     return encode_base64url(_compute_mac(key, purpose.encode(), value))
 
 

@@ -335,6 +335,7 @@ Configuration:
 
   callbackhost=<string>, callbackport=<int>, callbackmethod=<http|https>
       Where the browser finds this machine, if not at localhost and port.
+      With callbackmode=direct, where it finds the server.
 
   skip_browser=<bool>
       Show the address, and open no browser.""",

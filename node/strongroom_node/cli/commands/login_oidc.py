@@ -127,6 +127,7 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
         redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK}"
         data = _start_login(client, credentials, redirect_uri, nonce)
         if data.get("user_code"):  # a role with the device flow, which needs nothing else from the user
+            listener.server_close()  # other users of this host may need the port
             return _poll_for_login(client, credentials, data, nonce)
         if data.get("state"):
             raise LoginFailed("the role has another callback_mode; add callbackmode=direct or callbackmode=device")
@@ -141,10 +142,11 @@ def _build_direct_uri(client: SyncClient, credentials: LoginCredentials) -> str:
     values, server = credentials.values, urlsplit(client.settings.address)
     host = values.get("callbackhost") or server.hostname or "localhost"
     origin = f"{values.get('callbackmethod') or server.scheme}://{f'[{host}]' if ':' in host else host}"
-    if port := values.get("callbackport"):  # as in OpenBao, it includes the path of the mount
+    port = values.get("callbackport") or str(server.port or "")
+    if "/" in port:  # OpenBao's CLI takes the path of the mount here
         return f"{origin}:{port}{CALLBACK}"
     mount = quote(f"{client.settings.namespace.strip('/')}/auth/{credentials.path}".strip("/"))
-    return f"{origin}{f':{server.port}' if server.port else ''}/v1/{mount}{CALLBACK}"
+    return f"{origin}{port and f':{port}'}/v1/{mount}{CALLBACK}"
 
 
 def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri: str, nonce: str) -> dict[str, Any]:

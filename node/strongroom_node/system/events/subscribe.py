@@ -31,6 +31,8 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
 
     if request.auth is None:
         raise PermissionDenied
+    if request.inline_entry is not None:  # its token is invalid by the time the stream starts
+        raise BadRequest("requests with inline authentication cannot subscribe to events; log in first")
     components, feed = engine.components, engine.components.event_feed
     headers = accept_upgrade(request.headers)
     selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))

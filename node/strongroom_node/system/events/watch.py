@@ -75,6 +75,8 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     await authorize_self_service(engine.components, request)
     if (entry := request.auth) is None:
         raise PermissionDenied
+    if request.inline_entry is not None:  # its token is invalid by the time the stream starts
+        raise BadRequest("requests with inline authentication cannot watch; log in first")
     seconds: float = request.get("wait")
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")

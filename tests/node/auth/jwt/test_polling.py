@@ -2,10 +2,12 @@
 
 import asyncio
 import base64
+import re
 
 import pytest
 
 from strongroom_node.auth.jwt import oidc, state
+from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 
 SERVER = "https://vault.example/v1/auth/oidc/oidc/callback"
@@ -30,6 +32,11 @@ async def poll(mount, started, nonce="mine", address="192.0.2.7"):
 async def visit(mount, provider, started, operation="read", **fields):
     callback = await asyncio.to_thread(provider.browse, started["auth_url"])
     return (await mount.request(operation, "oidc/callback", callback | fields, address="198.51.100.1")).raw
+
+
+async def submit(mount, page, operation="read", **fields):
+    form = dict(re.findall(r'name="(state|code|confirmation)" value="([^"]*)"', page.body.decode()))
+    return (await mount.request(operation, "oidc/callback", form | fields, address="198.51.100.1")).raw
 
 
 async def test_device_login_completes_once_after_the_user_allows_it(oidc_mount, provider):
@@ -71,6 +78,18 @@ async def test_device_login_needs_a_provider_with_the_grant(mount, provider, pat
         await start(mount, "device")
 
 
+@pytest.mark.parametrize("fields", [{"verification_uri": "file:///etc/passwd"}, {"user_code": "\x1b[2J"}])
+async def test_device_authorization_that_is_unsafe_to_open_or_print_is_rejected(oidc_mount, monkeypatch, fields):
+    await start(oidc_mount, "device")
+
+    async def respond(*_arguments):
+        return {"device_code": "d", "user_code": "u", "verification_uri": "https://id.example/"} | fields
+
+    monkeypatch.setattr(ProviderClient, "_fetch_json", respond)
+    with pytest.raises(UpstreamFailed, match="invalid address or code"):
+        await start(oidc_mount, "device")
+
+
 async def test_direct_login_completes_once_after_the_user_confirms_it(oidc_mount, provider):
     started = await start(oidc_mount, "direct", poll_interval=2, token_bound_cidrs="192.0.2.0/24")
     assert started["poll_interval"] == "2"
@@ -79,9 +98,9 @@ async def test_direct_login_completes_once_after_the_user_confirms_it(oidc_mount
     assert b"<script>" not in page.body
     with pytest.raises(BadRequest, match=r"^authorization_pending$"):
         await poll(oidc_mount, started)
-    assert (await visit(oidc_mount, provider, started, confirmation="true")).status == 200
+    assert (await submit(oidc_mount, await visit(oidc_mount, provider, started))).status == 200
     provider.user = {"sub": "bob", "email": "bob@example.org"}
-    assert (await visit(oidc_mount, provider, started, confirmation="true")).status == 400
+    assert (await submit(oidc_mount, await visit(oidc_mount, provider, started))).status == 400
     with pytest.raises(BadRequest, match="invalid client_nonce"):
         await poll(oidc_mount, started, nonce="")
     with pytest.raises(PermissionDenied):
@@ -91,12 +110,23 @@ async def test_direct_login_completes_once_after_the_user_confirms_it(oidc_mount
         await poll(oidc_mount, started)
 
 
+async def test_client_that_started_a_direct_login_cannot_confirm_it_for_the_user(oidc_mount, provider):
+    started = await start(oidc_mount, "direct")
+    own_page = await visit(oidc_mount, provider, started)
+    users_callback = await asyncio.to_thread(provider.browse, started["auth_url"])
+    for fields in ({}, {"confirmation": "true"}):
+        assert b"Confirm login" in (await submit(oidc_mount, own_page, code=users_callback["code"], **fields)).body
+    with pytest.raises(BadRequest, match=r"^authorization_pending$"):
+        await poll(oidc_mount, started)
+
+
 async def test_direct_login_accepts_a_posted_form(mount, provider):
     await mount.configure(provider, oidc_response_mode="form_post")
     started = await start(mount, "direct")
     started["auth_url"] = started["auth_url"].replace("&response_mode=form_post", "")
-    assert b'method="post"' in (await visit(mount, provider, started, "update")).body
-    await visit(mount, provider, started, "update", confirmation="true")
+    page = await visit(mount, provider, started, "update")
+    assert b'method="post"' in page.body
+    await submit(mount, page, "update")
     assert await poll(mount, started)
 
 

@@ -1,0 +1,35 @@
+"""`audit` stanzas on a secondary site."""
+
+from strongroom_node.audit.declared import DeviceDeclaration
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.manager import DeviceRestrictions
+
+
+def declare_devices(site, *names):
+    """Reload a site with one stanza for each name, whose file is in the site's own directory."""
+    directories, declarations = AllowedDirectories((site.folder,)), []
+    for name in names:
+        options = {"file_path": str(site.folder / f"{name}.log")}
+        declarations.append(
+            DeviceDeclaration(
+                path=f"{name}/", type="file", options=options, sink_options=options, directories=directories
+            )
+        )
+    site.core.audit_manager.reload(DeviceRestrictions(declared=tuple(declarations)))
+
+
+async def test_secondary_writes_to_its_own_file_and_enables_its_own_stanza_once_promoted(pair):
+    east, west = pair.sites
+    declare_devices(east, "main")
+    await pair.until(east.core.audit_manager.table.all)
+    await pair.link()
+    declare_devices(west, "main", "extra")
+    await west.read("kv/config")
+    log = west.folder / "main.log"
+    await pair.until(lambda: log.exists() and '"kv/config"' in log.read_text())
+    assert '"kv/config"' not in (east.folder / "main.log").read_text()
+    assert west.core.health()["missing_audit_devices"] == 1
+
+    await east.dr("primary/demote")
+    await west.dr("secondary/promote", force=True)
+    await pair.until(lambda: set(west.core.audit_manager.table.all()) == {"main/", "extra/"})
