@@ -4,7 +4,7 @@ import { list, loadCapabilities } from "./api.js";
 import { catalog, findMount } from "./catalog.js";
 import { redraw } from "./render.js";
 
-/** @typedef {{value: string, name: string, detail?: string}} Choice */
+/** @typedef {{value: string, name: string, detail?: string, isDenied?: boolean}} Choice */
 /**
  * `key` identifies the list in the cache. `target` returns a value's route. With `isID`, values mean nothing to people.
  * @typedef {{key: string, noun: string, load: () => Promise<Choice[]>, target?: (value: string, choice?: Choice) => string, isID?: boolean}} Source
@@ -25,15 +25,16 @@ export const findName = (info) => NAME_KEYS.map((key) => info?.[key]).find(Boole
 async function listChoices(path) {
 	// Asking first keeps denials that the user did not cause out of the audit log.
 	const needed = path.startsWith("sys/plugins/") ? ["list", "sudo"] : ["list"];
-	if (!(await loadCapabilities([`${path}/`]))(`${path}/`, ...needed))
-		throw new Error(`The token may not list ${path}.`);
+	const can = await loadCapabilities([`${path}/`, `${path}/{name}`]);
+	const isDenied = !can(`${path}/{name}`, "read");
+	if (!can(`${path}/`, ...needed)) throw new Error(`The token may not list ${path}.`);
 	const choices = new Map();
 	for (let after = ""; ; ) {
 		const { keys, key_info: info } = await list(path, { after, limit: PAGE_NAMES });
 		const count = choices.size;
 		for (const value of keys) {
 			const { type, mount_path: mount } = info[value] ?? {};
-			choices.set(value, { value, name: findName(info[value]) ?? value, detail: mount ?? type });
+			choices.set(value, { value, name: findName(info[value]) ?? value, detail: mount ?? type, isDenied });
 		}
 		// A path without pagination returns all names every time.
 		if (keys.length !== PAGE_NAMES || choices.size === count) return [...choices.values()];

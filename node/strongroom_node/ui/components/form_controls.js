@@ -34,7 +34,7 @@ export function createControl(state, field, value) {
 	const text = state.texts[field.name];
 	if (field.of) return createReferenceControl(field, value, options, update);
 	if (field.format === "seconds" || field.isDuration) {
-		const placeholder = field.default ? String(formatField(field, field.default)) : "Default";
+		const placeholder = field.default ? String(formatField(field, field.default)) : "Not set";
 		return createDuration({ ...options, value: text, placeholder, onchange: update });
 	}
 	if (field.type === "object" && field.additionalProperties?.type === "string") {

@@ -13,17 +13,18 @@ const REFERENCES_MAX = 100;
 
 const isMissing = (source, value) => getChoices(source).isKnown && !getChoices(source).find(value);
 const getName = (source, value) => getChoices(source).find(value)?.name ?? value;
+const keepFocus = (event) => event.preventDefault();
 const Missing = () => h("span", { class: "warning picker-missing" }, Icon("warning"), "does not exist");
 
 /**
- * Draw the name of what `value` refers to, as a link if the token can list it.
+ * Draw the name of what `value` refers to, as a link if the token can list and read such things.
  * @param {Source} source
  * @param {string} value
  */
 export function Reference(source, value) {
 	const { find, isLoading } = getChoices(source);
 	const choice = find(value);
-	const target = choice && source.target?.(choice.value, choice);
+	const target = choice && !choice.isDenied && source.target?.(choice.value, choice);
 	const name = choice?.name ?? (isLoading && source.isID ? "…" : value);
 	return h(
 		"span",
@@ -121,6 +122,7 @@ function Chip(picker, value) {
 	const name = getName(picker.source, value);
 	function onclick() {
 		document.getElementById(picker.id).focus();
+		Object.assign(picker, { text: null, isOpen: false });
 		return setValues(
 			picker,
 			picker.values.filter((other) => other !== value),
@@ -131,8 +133,19 @@ function Chip(picker, value) {
 		{ class: "chip reference", key: value },
 		name,
 		!picker.allowsPatterns && isMissing(picker.source, value) && Missing(),
-		h("button", { type: "button", "aria-label": `Remove ${name}`, onclick }, Icon("close")),
+		h("button", { type: "button", "aria-label": `Remove ${name}`, onclick, onmousedown: keepFocus }, Icon("close")),
 	);
+}
+
+// Of very many values, typing also finds the one to remove.
+function Chips(picker) {
+	const { source, values, text } = picker;
+	const wanted = values.length > REFERENCES_MAX ? (text ?? "").trim().toLowerCase() : "";
+	const shown = values.filter((value) => getName(source, value).toLowerCase().includes(wanted)).slice(-REFERENCES_MAX);
+	return [
+		shown.map((value) => Chip(picker, value)),
+		values.length > shown.length && h("span", { class: "help" }, `and ${values.length - shown.length} more`),
+	];
 }
 
 function describeMatches({ source, text }, matches) {
@@ -161,8 +174,7 @@ function Popup(picker, matches) {
 	const note = describeMatches(picker, matches);
 	return h(
 		"div",
-		// The input keeps the focus.
-		{ class: "picker-popup", onmousedown: (event) => event.preventDefault() },
+		{ class: "picker-popup", onmousedown: keepFocus },
 		h(
 			"ul",
 			{ id: `${picker.id}-options`, role: "listbox", "aria-label": "Choices", hidden: !matches.length },
@@ -203,10 +215,7 @@ function Picker(picker, error) {
 		h(
 			"div",
 			{ class: "picker" },
-			isMultiple && values.slice(-REFERENCES_MAX).map((value) => Chip(picker, value)),
-			isMultiple &&
-				values.length > REFERENCES_MAX &&
-				h("span", { class: "help" }, `and ${values.length - REFERENCES_MAX} more`),
+			isMultiple && Chips(picker),
 			input,
 			single && picker.text === null && !picker.allowsPatterns && isMissing(source, single) && Missing(),
 			isOpen && Popup(picker, matches),

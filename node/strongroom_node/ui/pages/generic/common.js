@@ -90,7 +90,12 @@ export const EndpointLinks = (entries) =>
 				h(
 					"a",
 					{ class: "card", href: link(path) },
-					h("div", null, h("strong", null, title), h("p", { class: "help" }, description)),
+					h(
+						"div",
+						null,
+						h("strong", null, title),
+						description !== `${title}.` && h("p", { class: "help" }, description),
+					),
 					Icon("next"),
 				),
 			),
