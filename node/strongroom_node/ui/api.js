@@ -42,8 +42,8 @@ export function formatURL({ method, path, query }) {
 }
 
 /**
- * Send `{method, path, query, body, signal, namespace, isExact}` and return the response body: `{}` if it is empty, and null
- * if a read or list finds nothing. A response with a user's data needs `isExact` (see `parseJSON`). Throws APIError.
+ * Send `{method, path, query, body, signal, namespace, wrapTTL, isExact}` and return the response body: `{}` if it is empty,
+ * and null if a read or list finds nothing. A response with a user's data needs `isExact` (see `parseJSON`). Throws APIError.
  */
 export async function send(request) {
 	const { method, path, body, signal } = request;
@@ -54,6 +54,7 @@ export async function send(request) {
 		"X-Vault-Request": "true",
 		"X-Vault-Token": request.token ?? token,
 		"X-Vault-Namespace": request.namespace ?? currentNamespace(),
+		"X-Vault-Wrap-TTL": request.wrapTTL,
 		"Content-Type": body && "application/json",
 		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
 	};

@@ -14,6 +14,7 @@ let controller = new AbortController();
 
 async function openScreen(signal) {
 	if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
+	if (vaultPath === "share") return (await import("./pages/share/receive.js")).openReceive(signal);
 	if (provider && !isSealed())
 		return (await import("./pages/oidc.js")).openAuthorize(provider, decodeURI(issuerNamespace ?? ""), signal);
 	if (!session.token && !isSealed()) return openLogin();
@@ -30,6 +31,9 @@ async function switchScreen() {
 
 restoreTheme();
 if (vaultPath?.endsWith("/oidc/callback")) {
+	switchScreen();
+} else if (vaultPath === "share") {
+	addEventListener("hashchange", switchScreen); // another link in the same tab
 	switchScreen();
 } else {
 	if (vaultPath !== undefined && !provider) {

@@ -2,7 +2,7 @@
 //
 // A request is what `api.send` takes, plus: `secrets`, the names of the body's secret fields; `cli`, the arguments of
 // a more specific command than read, write, list or delete; `data`, the fields for that command, if they differ from
-// the body; `capabilities`, if the method does not imply them; and `sudo`.
+// the body; `capabilities`, if the method does not imply them; `sudo`; and `snippet`, code that replaces the commands.
 
 import { formatURL } from "./api.js";
 
@@ -14,6 +14,15 @@ const quote = (word) =>
 	/^[\w@%+=:,./-]+$/.test(word)
 		? word
 		: `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
+
+/** Format JSON that is also a literal in YAML, Python, Go and HCL, and has nothing that a terminal or editor acts on. */
+export const quoteJSON = (/** @type {unknown} */ value) =>
+	JSON.stringify(value)
+		.replace(/\\./g, (sequence) => ({ "\\b": "\\u0008", "\\f": "\\u000c" })[sequence] ?? sequence)
+		.replace(
+			/[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ufeff\ufffe\uffff]/g,
+			(character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+		);
 
 const isFilled = ([, value]) => value != null && value !== "";
 const formatDocument = (value) => `<<'EOF'\n${JSON.stringify(value, null, 2)}\nEOF`;
@@ -55,6 +64,7 @@ export function formatCurl(request, origin, namespace) {
 	const { method, body, secrets } = request;
 	const lines = ['curl --header "X-Vault-Token: $VAULT_TOKEN"'];
 	if (namespace) lines.push(`--header ${quote(`X-Vault-Namespace: ${namespace}`)}`);
+	if (request.wrapTTL) lines.push(`--header ${quote(`X-Vault-Wrap-TTL: ${request.wrapTTL}`)}`);
 	if (method !== "GET" && method !== "LIST") lines.push(`--request ${method}`);
 	lines.push(quote(origin + formatURL(request)));
 	if (body && Object.keys(body).length) {

@@ -29,6 +29,11 @@ def create_sample(api: API) -> None:
     api.write("secret/metadata/team/db", custom_metadata={"owner": "payments"})
     for name in ("team/stripe", "team/staging/db", "ci/deploy-key", "smtp"):
         api.write(f"secret/data/{name}", data={"token": MARKED_SECRET})
+    for stage in ("dev", "staging", "prod"):
+        secret = f"{MARKED_SECRET}-{stage}"
+        webhook = {} if stage == "prod" else {"webhook_secret": secret}
+        api.write(f"secret/data/shop/{stage}/orders", data={"password": secret, "port": 5432, "username": "shop"})
+        api.write(f"secret/data/shop/{stage}/payments", data={"api_key": secret, "currency": "EUR", **webhook})
     api.write("sys/policies/acl/team", policy=POLICY)
 
     api.write("sys/mounts/transit", type="transit", description="Encryption for applications")

@@ -35,6 +35,8 @@ const ICONS = {
 	undo: "M8 5l-4 4 4 4M4 9h11a5 5 0 0 1 0 10h-5",
 	download: "M12 4v11M7 11l5 5 5-5M5 20h14",
 	logout: "M10 4H5v16h5M10 12h10M16 8l4 4-4 4",
+	link: "M10 14l4-4M8 11l-3 3a3.5 3.5 0 0 0 5 5l3-3M16 13l3-3a3.5 3.5 0 0 0-5-5l-3 3",
+	dice: "M4 4h16v16H4zM8.5 8.5v.1M15.5 8.5v.1M12 12v.1M8.5 15.5v.1M15.5 15.5v.1",
 	pin: "M9 4h6l-1 6 4 4H6l4-4zM12 14v7",
 	plus: "M12 5v14M5 12h14",
 	close: "M6 6l12 12M18 6L6 18",

@@ -102,13 +102,14 @@ const NoRule = () =>
 		"No rule can match only this path, because a policy would read part of it as a wildcard or a template.",
 	);
 
-function openCopyAs(candidates) {
+/** Show requests as commands, or as their `snippet` of code. */
+export function openCopyAs(candidates, title = "Copy as") {
 	const requests = candidates.filter(Boolean);
 	const namespace = currentNamespace();
 	let index = 0;
 	const Block = (title, text) =>
 		h("div", { class: "field" }, h("h3", null, title), text ? CodeBlock(text, title) : NoRule());
-	openDialog("Copy as", () =>
+	openDialog(title, () =>
 		h(
 			"div",
 			{ class: "stack tight" },
@@ -116,15 +117,19 @@ function openCopyAs(candidates) {
 				Field(
 					{
 						id: "copy-request",
-						label: "Operation",
+						label: requests[0].snippet ? "Read it with" : "Operation",
 						tag: "select",
 						value: String(index),
 						onchange: (event) => (index = Number(event.target.value)),
 					},
 					Options(requests.map(({ label }, number) => [String(number), label])),
 				),
-			Block("CLI command", formatCLI(requests[index], namespace)),
-			Block("curl command", formatCurl(requests[index], location.origin, namespace)),
+			requests[index].snippet
+				? Block(requests[index].label, requests[index].snippet)
+				: [
+						Block("CLI command", formatCLI(requests[index], namespace)),
+						Block("curl command", formatCurl(requests[index], location.origin, namespace)),
+					],
 			Block("Policy rule", formatPolicy(requests[index])),
 			requests[index].secrets?.length > 0 &&
 				h(

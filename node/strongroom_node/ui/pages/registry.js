@@ -118,6 +118,13 @@ export const PAGES = [
 		load: () => import("./audit.js"),
 		examples: ["sys/audit-find?path=secret/team/db"],
 	},
+	{
+		id: "share",
+		path: "sys/wrapping/wrap",
+		menu: { group: "Administration", title: "Share a value", icon: "link" },
+		needs: ["sys/wrapping/wrap", "update"],
+		load: () => import("./share/create.js"),
+	},
 	// Pages with a path of their own go above this line.
 	{
 		id: "tools",
@@ -138,6 +145,8 @@ export const PAGES = [
 			"secret/team/db?view=history",
 			"secret/team/db?view=metadata",
 			"secret/team/?view=edit",
+			"secret/team/db?view=access",
+			"secret/shop/?view=compare",
 			"cubbyhole/",
 		],
 	},

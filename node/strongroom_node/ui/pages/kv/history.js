@@ -39,7 +39,7 @@ export async function openHistory(_page, secret) {
 		hasAuthors && { title: "By", cell: (version) => version.created_by?.actor },
 		{ title: "Actions", class: "end", cell: (version) => VersionActions(secret, may, version, isCurrent(version)) },
 	];
-	const comparison = may.read && live.length > 1 ? createComparison(secret, live) : null;
+	const comparison = may.read && live.length > 1 ? await openComparison(secret, live) : null;
 	const requests = () => [
 		{
 			label: "Read the metadata",
@@ -88,8 +88,8 @@ async function confirmDestruction(secret, version) {
 	reload();
 }
 
-// Versions are read only on request, because the audit log should show only the reads that the user intended.
-function createComparison(secret, numbers) {
+// Start with the latest change. Other versions are read only on request, because each read is audited.
+async function openComparison(secret, numbers) {
 	const state = { from: numbers[1], to: numbers[0], result: null };
 	const compare = reportErrors(async () => {
 		const { from, to } = state;
@@ -99,6 +99,7 @@ function createComparison(secret, numbers) {
 		maskAll();
 		if (from === state.from && to === state.to) state.result = result;
 	});
+	await compare();
 	const Choice = (id, label) =>
 		Field(
 			{

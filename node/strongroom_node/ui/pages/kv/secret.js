@@ -4,14 +4,17 @@ import { read } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { SecretDiff } from "../../components/diff.js";
-import { Empty, Failure, Page, splitCrumbs, Time } from "../../components/page.js";
-import { SecretValue } from "../../components/secret_value.js";
+import { Empty, Failure, openCopyAs, Page, splitCrumbs, Time } from "../../components/page.js";
+import { isRevealed, SecretValue, toggleRevealed } from "../../components/secret_value.js";
 import { copyText, reportErrors } from "../../components/status.js";
 import { Properties } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
-import { link, navigate, reload } from "../../router.js";
+import { currentNamespace, link, navigate, reload } from "../../router.js";
 import { listSecretTabs } from "../registry.js";
+import { openShareDialog } from "../share/create.js";
+import { openDownload } from "./download.js";
+import { buildSnippets } from "./snippets.js";
 import {
 	buildDelete,
 	buildRead,
@@ -27,13 +30,13 @@ import {
 
 /** Return the title, breadcrumbs and tabs that all views of a secret share. */
 export function describeHeader(secret, may, current) {
-	const views = may.readMetadata
-		? [
-				["Secret", undefined],
-				["History", "history"],
-				["Metadata", "metadata"],
-			]
-		: [["Secret", undefined]];
+	const views = [
+		["Secret", undefined],
+		may.readMetadata && ["History", "history"],
+		may.readMetadata && ["Metadata", "metadata"],
+		may.readAccess && ["Access", "access"],
+		may.readSync && ["Sync", "sync"],
+	].filter(Boolean);
 	const tabs = [
 		...views.map(([text, view]) => ({ text, href: link(secret.path, { view }), isCurrent: view === current })),
 		...listSecretTabs(secret.path),
@@ -56,7 +59,13 @@ export async function openSecret({ query }, secret) {
 	const Edit = (text) => Button({ kind: "primary", icon: "edit", href: link(secret.path, { view: "edit" }) }, text);
 	const canDelete =
 		shown?.data !== null && shown !== null && ((may.delete && isLatest) || (may.deleteVersion && version));
+	const name = secret.name.split("/").at(-1);
+	const snippets =
+		isLatest && shown?.data
+			? buildSnippets({ secret, keys: Object.keys(shown.data), origin: location.origin, namespace: currentNamespace() })
+			: [];
 	const actions = [
+		shown?.data && may.share && Button({ icon: "link", onclick: () => openShareDialog(name, shown.data) }, "Share"),
 		canDelete &&
 			Button(
 				{ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version)) },
@@ -75,6 +84,7 @@ export async function openSecret({ query }, secret) {
 		buildRead(secret, query.version),
 		shown?.data && isLatest && buildWrite(secret, shown.data, version),
 		buildDelete(secret),
+		...snippets,
 	];
 	const badge =
 		version && Badge(isLatest ? "" : "warning", isLatest ? `Version ${version}` : `Older version ${version}`);
@@ -87,12 +97,29 @@ export async function openSecret({ query }, secret) {
 			];
 			return Empty({ icon: "search", title: query.version ? "No such version" : "No secret at this path", action });
 		}
-		return shown.data ? Values(shown) : Removed(secret, may, shown.metadata);
+		return shown.data ? Values(name, shown, snippets) : Removed(secret, may, shown.metadata);
 	}
 	return () => Page({ ...describeHeader(secret, may), badge, actions, requests }, Content());
 }
 
-function Values({ data, metadata }) {
+function Toolbar(name, data, snippets) {
+	const keys = Object.keys(data);
+	const isShown = keys.every((key) => isRevealed(key));
+	function toggleAll() {
+		for (const key of keys) if (isRevealed(key) === isShown) toggleRevealed(key);
+	}
+	const Tool = (icon, text, onclick) => Button({ kind: "quiet", icon, onclick }, text);
+	return h(
+		"div",
+		null,
+		keys.length > 1 && Tool(isShown ? "hide" : "eye", isShown ? "Hide all" : "Reveal all", toggleAll),
+		Tool("copy", "Copy JSON", () => copyText(JSON.stringify(data, null, 2), "the secret as JSON")),
+		Tool("download", "Download", () => openDownload(name, data)),
+		snippets.length > 0 && Tool("terminal", "Use this secret", () => openCopyAs(snippets, "Use this secret")),
+	);
+}
+
+function Values(name, { data, metadata }, snippets) {
 	const entries = Object.entries(data);
 	const labels = Object.entries(metadata?.custom_metadata ?? {});
 	return h(
@@ -108,10 +135,7 @@ function Values({ data, metadata }) {
 				pluralize(entries.length, "key"),
 				metadata && [", written ", Time(metadata.created_time)],
 			),
-			Button(
-				{ kind: "quiet", icon: "copy", onclick: () => copyText(JSON.stringify(data, null, 2), "the secret as JSON") },
-				"Copy JSON",
-			),
+			Toolbar(name, data, snippets),
 		),
 		entries.length > 0 && Properties(entries.map(([key, value]) => [h("code", null, key), SecretValue(key, value)])),
 		labels.length > 0 &&

@@ -1,9 +1,14 @@
 // The requests of key/value mounts, version 1 and 2, and the changes that can be undone.
 
-import { loadCapabilities, remove, send, write } from "../../api.js";
+import { list, loadCapabilities, remove, send, write } from "../../api.js";
+import { hasEndpoint } from "../../catalog.js";
 import { announce, offerUndo } from "../../components/status.js";
+import { pluralize } from "../../format.js";
 import { navigate } from "../../router.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
+import { WRAP_PATH } from "../share/create.js";
+
+export const SYNC_STATUS_PATH = "sys/sync/associations/destinations";
 
 /** Describe the secret or folder at a CLI path: its `name` in the mount, and its API paths. */
 export function locate(mount, path) {
@@ -15,8 +20,8 @@ export function locate(mount, path) {
 }
 
 /** Return which operations the token may perform on a secret. */
-export async function loadPermissions({ api, isVersioned }) {
-	const can = await loadCapabilities(Object.values(api));
+export async function loadPermissions({ api, isVersioned, mount }) {
+	const can = await loadCapabilities([...Object.values(api), WRAP_PATH, "sys/who", SYNC_STATUS_PATH]);
 	const versioned = (path, capability) => isVersioned && can(path, capability);
 	return {
 		read: can(api.data, "read"),
@@ -29,7 +34,23 @@ export async function loadPermissions({ api, isVersioned }) {
 		deleteVersion: versioned(api.delete, "update"),
 		undelete: versioned(api.undelete, "update"),
 		destroy: versioned(api.destroy, "update"),
+		share: can(WRAP_PATH, "update"),
+		readAccess: mount.type !== "cubbyhole" && hasEndpoint("sys/who") && can("sys/who", "update", "sudo"),
+		readSync: hasEndpoint(SYNC_STATUS_PATH) && versioned(SYNC_STATUS_PATH, "read"),
 	};
+}
+
+/** Return the relative names of all secrets below a folder. Throws if there are more than `limit`. */
+export async function walkFolder(folder, /** @type {number} */ limit) {
+	const names = [];
+	const prefixes = [""];
+	for (const prefix of prefixes) {
+		const { keys } = await list(folder.api.metadata + prefix, { limit: limit + 1 });
+		for (const key of keys) (key.endsWith("/") ? prefixes : names).push(prefix + key);
+		if (Math.max(names.length, keys.length) > limit)
+			throw new Error(`${folder.path} has more than ${pluralize(limit, "secret")}, which is the limit of this page.`);
+	}
+	return names;
 }
 
 /** Return `{data, metadata}` of a version, or null. `data` is null if the version is deleted or destroyed. */

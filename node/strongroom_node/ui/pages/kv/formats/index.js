@@ -1,0 +1,43 @@
+// The file formats of a secret.
+
+import { isObject } from "../../../diff.js";
+import { parseObject } from "../../../field_values.js";
+import { formatDotenv, isAssignment, parseDotenv } from "./dotenv.js";
+import { formatYAML, parseYAML } from "./yaml.js";
+
+export const FORMATS = [
+	{ title: ".env", extension: "env", format: formatDotenv },
+	{ title: "JSON", extension: "json", format: (data) => `${JSON.stringify(data, null, 2)}\n` },
+	{ title: "YAML", extension: "yaml", format: formatYAML },
+];
+
+function parseJSONFile(text) {
+	const data = parseObject(text);
+	if (!("request_id" in data && "lease_duration" in data && isObject(data.data))) return { data, warnings: [] };
+	const isVersioned = isObject(data.data.data) && isObject(data.data.metadata);
+	return {
+		data: isVersioned ? data.data.data : data.data,
+		warnings: ["This is an API response. Only its data is used."],
+	};
+}
+
+function parseByContent(text, name) {
+	const lines = text.split(/\r\n?|\n/);
+	const first = lines.find((line) => !/^\s*(#|$)/.test(line)) ?? "";
+	if (/^\s*[[{]/.test(first)) return parseJSONFile(text);
+	const isYAML = /\.ya?ml$/i.test(name) || (!isAssignment(first) && /^---|^[^=]*:(\s|$)/.test(first));
+	return isYAML ? { data: parseYAML(lines), warnings: [] } : parseDotenv(lines);
+}
+
+/**
+ * Parse `.env`, JSON or YAML text. `name` is the name of its file, if any. Throws an Error without any value in it.
+ * @param {string} text
+ * @returns {{data: Record<string, unknown>, warnings: string[]}}
+ */
+export function parseSecret(text, name = "") {
+	if (text.includes("\0")) throw new Error("This is not UTF-8 text. Save the file as UTF-8.");
+	// DOS tools end a file with Ctrl+Z.
+	const result = parseByContent(text.replace(/^\uFEFF+|\x1a$/g, ""), name);
+	if (!Object.keys(result.data).length) throw new Error("There are no keys in it.");
+	return result;
+}

@@ -1,0 +1,112 @@
+// The external stores that a secret is synced to.
+
+import { list, loadCapabilities, send, write } from "../../api.js";
+import { Badge, Button, Field, Options } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
+import { Empty, Page, Time } from "../../components/page.js";
+import { announce, reportErrors } from "../../components/status.js";
+import { Table } from "../../components/table.js";
+import { h, redraw } from "../../render.js";
+import { describeHeader } from "./secret.js";
+import { loadPermissions, SYNC_STATUS_PATH } from "./store.js";
+
+const DESTINATIONS = "sys/sync/destinations/";
+const POLL_INTERVAL_MS = 2000;
+const STORES = { "aws-sm": "AWS Secrets Manager", "azure-kv": "Azure Key Vault", "gcp-sm": "Google Secret Manager" };
+const STATES = { SYNCED: ["ok", "Synced"], PENDING: ["info", "Pending"], UNSYNCED: ["", "Not synced"] };
+
+const formatPath = ({ type, name }, action) => `${DESTINATIONS}${type}/${name}/associations/${action}`;
+const formatDestination = ({ type, name }) => `${name} (${STORES[type] ?? type})`;
+
+async function listDestinations() {
+	if (!(await loadCapabilities([DESTINATIONS]))(DESTINATIONS, "list")) return [];
+	const { key_info: names } = await list(DESTINATIONS);
+	return Object.keys(names).flatMap((type) => names[type].map((name) => ({ type: type.replace(/\/$/, ""), name })));
+}
+
+function Status({ sync_status: status, error }) {
+	const [tone, text] = STATES[status] ?? ["danger", "Failed"];
+	return [Badge(tone, text), error && h("p", { class: "help" }, error)];
+}
+
+export async function openSync(page, secret) {
+	const fields = { mount: secret.mount.path.slice(0, -1), secret_name: secret.name };
+	const request = { label: "Read the status", method: "GET", path: SYNC_STATUS_PATH, query: fields };
+	let rows = [];
+	async function refresh() {
+		rows = Object.values((await send({ ...request, signal: page.signal }))?.data.associated_destinations ?? {});
+		redraw();
+	}
+	const [may, destinations] = await Promise.all([loadPermissions(secret), listDestinations(), refresh()]);
+	const can = await loadCapabilities(
+		[...destinations, ...rows].flatMap((row) => [formatPath(row, "set"), formatPath(row, "remove")]),
+	);
+	// After a failure the last status stays, and the next poll tries again.
+	page.every(POLL_INTERVAL_MS, () => rows.some((row) => row.sync_status === "PENDING") && refresh().catch(() => {}));
+	const change = (destination, action) => write(formatPath(destination, action), fields).then(refresh);
+	const canSet = (destination) => may.read && can(formatPath(destination, "set"), "update");
+	const listUnused = () =>
+		destinations.filter((row) => canSet(row) && !rows.some(({ type, name }) => type === row.type && name === row.name));
+	async function add() {
+		const choices = listUnused();
+		let index = "0";
+		const text = () => [
+			Field(
+				{
+					id: "destination",
+					label: "Destination",
+					tag: "select",
+					value: index,
+					onchange: (event) => (index = event.target.value),
+				},
+				Options(choices.map((row, number) => [String(number), formatDestination(row)])),
+			),
+			h(
+				"p",
+				null,
+				"The values are written there now and after every change. Everyone with access to that store can read them.",
+			),
+		];
+		if (
+			await confirmAction({
+				title: `Sync ${secret.name}`,
+				text,
+				action: "Sync",
+				kind: "primary",
+				run: () => change(choices[index], "set"),
+			})
+		)
+			announce(`Added ${choices[index].name}.`);
+	}
+	const stop = (row) =>
+		confirmAction({
+			title: `Stop syncing to ${row.name}?`,
+			text: `The copy in ${formatDestination(row)} is deleted.`,
+			action: "Stop syncing",
+			run: () => change(row, "remove"),
+		});
+	const Actions = (row) =>
+		h(
+			"div",
+			{ class: "actions" },
+			row.error && canSet(row) && Button({ kind: "quiet", onclick: reportErrors(() => change(row, "set")) }, "Retry"),
+			can(formatPath(row, "remove"), "update") &&
+				Button({ kind: "quiet danger", onclick: () => stop(row) }, "Stop syncing"),
+		);
+	const columns = [
+		{ title: "Destination", cell: formatDestination },
+		{ title: "Status", cell: Status },
+		{ title: "Updated", cell: (row) => Time(row.updated_at) },
+		{ title: "Actions", class: "end", cell: Actions },
+	];
+	const Add = () =>
+		listUnused().length > 0 && Button({ kind: "primary", icon: "plus", onclick: add }, "Add destination");
+	const text = "Sync keeps a copy in AWS Secrets Manager, Azure Key Vault or Google Secret Manager.";
+	return () =>
+		Page(
+			{ ...describeHeader(secret, may, "sync"), actions: Add(), requests: () => [request] },
+			rows.length
+				? Table({ label: "Destinations", columns, rows })
+				: Empty({ icon: "cloud", title: "This secret is not synced", text }),
+		);
+}

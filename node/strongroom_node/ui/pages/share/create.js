@@ -1,0 +1,150 @@
+// Share values through a link that works once. The link has a wrapping token in its fragment, which reaches no server.
+
+import { send } from "../../api.js";
+import { Button, Field, Notice, Options } from "../../components/basics.js";
+import { openDialog } from "../../components/dialog.js";
+import { Page, Time, WhyDenied } from "../../components/page.js";
+import { SecretValue } from "../../components/secret_value.js";
+import { copyText } from "../../components/status.js";
+import { formatValue } from "../../format.js";
+import { h } from "../../render.js";
+import { link, reload } from "../../router.js";
+
+export const WRAP_PATH = "sys/wrapping/wrap";
+const TTLS = { "10m": "10 minutes", "1h": "1 hour", "24h": "1 day", "168h": "7 days" };
+const SUMMARY =
+	"The link works once, and needs no login. It has a copy of the values, so later changes do not affect it.";
+
+const createState = () => ({ ttl: "1h", url: "", expiresAt: 0, error: null, isBusy: false });
+
+const buildWrap = (body, ttl) => ({
+	label: "Wrap",
+	method: "POST",
+	path: WRAP_PATH,
+	body,
+	data: body,
+	secrets: Object.keys(body),
+	wrapTTL: ttl,
+	cli: ["write", `-wrap-ttl=${ttl}`, WRAP_PATH],
+});
+
+async function createLink(state, data) {
+	if (state.isBusy) return;
+	Object.assign(state, { isBusy: true, error: null });
+	try {
+		if (!Object.keys(data).length) throw new Error("Choose at least one key.");
+		const { wrap_info: wrapped } = await send(buildWrap(data, state.ttl));
+		state.url = `${location.origin}/ui/vault/share${link("", { token: wrapped.token })}`;
+		state.expiresAt = Date.now() + wrapped.ttl * 1000;
+		state.isCopied = await copyText(state.url, "the link");
+	} catch (error) {
+		state.error = error;
+	}
+	state.isBusy = false;
+}
+
+const ShareForm = (state, readData, ...fields) =>
+	h(
+		"form",
+		{ onsubmit: () => createLink(state, readData()) },
+		fields,
+		Field(
+			{
+				id: "share-ttl",
+				label: "Expires after",
+				tag: "select",
+				value: state.ttl,
+				onchange: (event) => (state.ttl = event.target.value),
+			},
+			Options(Object.entries(TTLS)),
+		),
+		state.error && Notice("danger", state.error.message, " ", WhyDenied(state.error)),
+		h(
+			"div",
+			{ class: "actions" },
+			Button({ kind: "primary", icon: "link", type: "submit", busy: state.isBusy }, "Create and copy link"),
+		),
+	);
+
+const ShareLink = (state, action) =>
+	h(
+		"div",
+		{ class: "stack tight" },
+		Notice(
+			"ok",
+			state.isCopied ? "The link is in your clipboard." : "The link is ready.",
+			" It expires ",
+			Time(state.expiresAt),
+			".",
+		),
+		h("div", { class: "card" }, SecretValue("link", state.url, state)),
+		h(
+			"p",
+			{ class: "muted" },
+			"It is shown only now. If the recipient finds it already used, treat the values as leaked.",
+		),
+		h("div", { class: "actions" }, action),
+	);
+
+/**
+ * Let the user share some or all keys of a secret.
+ * @param {string} name
+ * @param {Record<string, unknown>} data
+ */
+export function openShareDialog(name, data) {
+	const state = createState();
+	const keys = Object.keys(data);
+	const chosen = new Set(keys);
+	// As text, a number such as 1.10 arrives unchanged.
+	const readData = () =>
+		Object.fromEntries(keys.filter((key) => chosen.has(key)).map((key) => [key, formatValue(data[key])]));
+	const Choice = (key) =>
+		h(
+			"label",
+			{ class: "kv-choice" },
+			h("input", { type: "checkbox", checked: chosen.has(key), onchange: () => chosen.delete(key) || chosen.add(key) }),
+			h("code", null, key),
+		);
+	const Keys = () =>
+		h(
+			"div",
+			{ class: "field", role: "group", "aria-label": "Keys" },
+			h("strong", null, "Keys"),
+			h("div", null, keys.map(Choice)),
+		);
+	return openDialog(`Share ${name}`, (close) =>
+		state.url
+			? ShareLink(state, Button({ oncreate: (button) => button.focus(), onclick: () => close() }, "Done"))
+			: ShareForm(state, readData, h("p", { class: "muted" }, SUMMARY), Keys()),
+	);
+}
+
+/** Open the page that shares a value which is not stored in a mount. */
+export default function openShare() {
+	const state = createState();
+	let value = "";
+	const oninput = (event) => (value = event.target.value);
+	return () =>
+		Page(
+			{
+				title: "Share a value",
+				summary: "Send a password or a key through a link that works once, and needs no login.",
+				requests: () => [buildWrap({ value }, state.ttl)],
+			},
+			state.url
+				? ShareLink(state, Button({ onclick: reload }, "Share another value"))
+				: ShareForm(
+						state,
+						() => ({ value }),
+						Field({
+							id: "share-value",
+							label: "Value",
+							tag: "textarea",
+							class: value && "masked",
+							required: true,
+							value,
+							oninput,
+						}),
+					),
+		);
+}

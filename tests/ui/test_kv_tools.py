@@ -1,0 +1,169 @@
+"""Actions on a folder's selection, the trash, files, code snippets and share links."""
+
+import json
+import os
+import subprocess
+import sys
+from datetime import UTC, datetime
+
+import pytest
+import yaml
+from playwright.sync_api import expect
+from support.harness.clients.browser import unique
+
+HOSTILE_VALUES = {
+    "A": "$(touch injected) `touch injected` ${HOME}",
+    "B": "'; touch injected; '$(touch injected)`touch injected`",
+    "C": '" \\',
+    "D": "x\ntouch injected\nINJECTED=1\r",
+    "E": "~ # é\u2028\x85",
+}
+FORMAT = """async ([extension, text]) => {
+  const { FORMATS, parseSecret } = await import("/ui/pages/kv/formats/index.js");
+  const file = FORMATS.find((format) => format.extension === extension).format(JSON.parse(text));
+  return [file, JSON.stringify(parseSecret(file).data)];
+}"""
+
+
+def export(tab, extension, data):
+    """Return the file for `data`, after checking that it imports as the same data."""
+    text, imported = tab.page.evaluate(FORMAT, [extension, json.dumps(data)])
+    assert json.loads(imported) == data
+    return text
+
+
+def select(tab, *names):
+    for name in names:
+        tab.page.get_by_label(f"Select {name}", exact=True).check()
+
+
+def test_an_exported_dotenv_file_runs_no_command_and_adds_no_variable(tab, tmp_path):
+    text = export(tab, "env", HOSTILE_VALUES)
+    assert [line.partition("=")[0] for line in text.split("\n")] == [*HOSTILE_VALUES, ""]
+    (tmp_path / "file").write_text(text)
+    script = r""". ./file; printf '%s\0' "$A" "$B" "$C" "$E" """
+    output = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+    assert output.split("\0")[:-1] == [HOSTILE_VALUES[key] for key in "ABCE"]
+    assert not (tmp_path / "injected").exists()
+
+
+def test_exported_yaml_means_the_same_to_pyyaml(tab):
+    data = {**HOSTILE_VALUES, "on": "no", "1": "0x1F", "a: b\n#": "!!python/none", "nested": {"n": [1, None, True]}}
+    assert yaml.safe_load(export(tab, "yaml", data)) == data
+
+
+def test_a_pasted_file_and_a_generated_value_leave_other_keys_as_they_are(tab, api):
+    mount, policy = api.mount("kv-v2"), unique("digits")
+    api.write(f"sys/policies/password/{policy}", policy='length = 9\nrule "charset" { charset = "0123456789" }')
+    api.write(f"{mount}/data/app", data={"a": "old", "pool": 10, "pin": ""})
+    tab.go(f"{mount}/app?view=edit")
+    tab.click("Generate for row 3")
+    tab.page.get_by_role("combobox", name="Password policy").fill(policy)
+    tab.page.get_by_role("option", name=policy).click()
+    tab.click("Generate")
+    tab.click("Add key")
+    tab.page.get_by_label("Key 4").evaluate(
+        """(input) => {
+          const clipboardData = new DataTransfer();
+          clipboardData.setData("text/plain", "a=new\\npool=10");
+          input.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
+        }"""
+    )
+    tab.expect_text("1 changed (a), 1 unchanged")
+    for name in ("Review changes", "Save"):
+        tab.click(name)
+    tab.expect_status("Saved version 2")
+    data = api.read(f"{mount}/data/app")["data"]
+    assert data == {"a": "new", "pool": 10, "pin": data["pin"]}
+    assert (len(data["pin"]), data["pin"].isdigit()) == (9, True)
+
+
+def test_a_selection_is_moved_only_after_its_plan(tab, api):
+    mount, policy = api.mount("kv-v2"), unique("reader")
+    api.write_many([f"{mount}/data/{name}" for name in ("a", "sub/b", "c")], data={"k": "v"})
+    api.write(f"sys/policies/acl/{policy}", policy=f'path "{mount}/data/a" {{ capabilities = ["read"] }}')
+    tab.go(f"{mount}/")
+    expect(tab.page.locator("main tbody tr").first).to_contain_text("token")  # the author
+    select(tab, "a", "sub/")
+    tab.click("Move")
+    tab.page.get_by_label("Destination folder").fill(f"{mount}/new")
+    tab.click("Show plan")
+    expect(tab.page.get_by_role("dialog")).to_contain_text(f"“{policy}” will no longer be able to read 1 secret")
+    assert api.read(f"{mount}/data/a")
+    tab.click("Move")
+    tab.expect_status("Moved 2 secrets")
+    assert [name for name in ("a", "c", "new/a", "new/sub/b") if not api.read(f"{mount}/data/{name}")] == ["a"]
+
+
+def test_deleted_secrets_return_from_the_trash_and_from_an_earlier_time(tab, api):
+    mount = api.mount("kv-v2")
+    api.write_many([f"{mount}/data/{name}" for name in ("a", "sub/b")], data={"k": "v"})
+    created = datetime.now(UTC).timestamp()
+    tab.page.wait_for_function("(time) => Date.now() > time", arg=(int(created) + 1) * 1000)
+    tab.go(f"{mount}/")
+    select(tab, "a", "sub/")
+    tab.click("Delete")
+    expect(tab.page.get_by_role("dialog")).to_contain_text(f"{mount}/sub/b")
+    api.write(f"{mount}/data/a", data={"k": "after the plan"})
+    tab.click("Delete")
+    tab.expect_status("Deleted 2 secrets")
+    assert api.read(f"{mount}/data/a")["data"] == {"k": "after the plan"}
+    assert api.read(f"{mount}/data/sub/b") is None
+
+    tab.go(f"{mount}/?view=trash")
+    tab.click("Undelete sub/b")
+    tab.expect_text("No deleted secrets")
+    assert api.read(f"{mount}/data/sub/b")
+
+    tab.go(f"{mount}/")
+    select(tab, "a")
+    tab.click("Return to a time")
+    local_time = datetime.fromtimestamp(int(created) + 1, UTC).astimezone().strftime("%Y-%m-%dT%H:%M:%S")
+    tab.page.get_by_label("Time", exact=True).fill(local_time.removesuffix(":00"))
+    for name in ("Show plan", "Apply"):
+        tab.click(name)
+    tab.expect_status("Returned 1 secret")
+    assert api.read(f"{mount}/data/a")["data"] == {"k": "v"}
+
+
+@pytest.mark.parametrize("kind", ["kv-v1", "kv-v2"])
+def test_the_snippets_treat_names_as_text_and_the_python_one_reads_the_secret(tab, api, kind):
+    mount, key = api.mount(kind), '"}}${x}\n\\'
+    fields = {"data": {key: "snippet-value"}} if kind == "kv-v2" else {key: "snippet-value"}
+    api.write(f"{mount}/{'data/' * (kind == 'kv-v2')}it's", **fields)
+    tab.go(f"{mount}/it's")
+    tab.click("Use this secret")
+    snippets = {}
+    for label in ("Agent template", "Python with hvac", "Terraform", "Kubernetes annotations"):
+        tab.page.get_by_label("Read it with").select_option(label=label)
+        expect(tab.page.get_by_role("heading", name=label)).to_be_visible()
+        snippets[label] = tab.page.locator("dialog pre").first.text_content()
+    assert "snippet-value" not in str(snippets)
+    assert r'.data["\"}}$${x}\n\\"]' in snippets["Terraform"]
+    annotations = yaml.safe_load(snippets["Kubernetes annotations"])
+    assert annotations["vault.hashicorp.com/agent-inject-template-it-s"] == snippets["Agent template"]
+    program = snippets["Python with hvac"] + "\nprint(value)"
+    environment = {**os.environ, "VAULT_TOKEN": api.token}
+    assert subprocess.check_output([sys.executable, "-c", program], env=environment) == b"snippet-value\n"
+
+
+def test_a_link_works_in_a_namespace_and_unwraps_only_shared_values(tab, open_tab, api):
+    name = unique("team")
+    api.write(f"sys/namespaces/{name}")
+    api.write(f"{name}/sys/policies/acl/none", policy="# nothing")
+    tab.switch_token(api.write(f"{name}/auth/token/create", policies=["none"])["auth"]["client_token"])
+    tab.go(f"sys/wrapping/wrap?namespace={name}")
+    tab.fill("Value", "typed-value")
+    for control in ("Create and copy link", "Reveal link"):
+        tab.click(control)
+    url = tab.page.inner_text("main pre")
+    headers = {"X-Vault-Token": api.token, "X-Vault-Wrap-TTL": "1m"}
+    login = tab.page.request.post(f"{api.address}/v1/auth/token/create", headers=headers).json()["wrap_info"]["token"]
+
+    recipient = open_tab()
+    recipient.page.goto(f"{api.address}/ui/vault/share#?token={login}")
+    recipient.expect_text("does not have a shared value")
+    recipient.page.goto(url)
+    for control in ("Open the secret", "Reveal value"):
+        recipient.click(control)
+    recipient.expect_text("typed-value")

@@ -1,0 +1,62 @@
+import { formatDotenv } from "/ui/pages/kv/formats/dotenv.js";
+import { parseSecret } from "/ui/pages/kv/formats/index.js";
+
+function describeFailure(run) {
+	try {
+		return `accepted: ${JSON.stringify(run())}`;
+	} catch (error) {
+		return error.message;
+	}
+}
+
+export function filesImportWithAnyLineEndingAndAByteOrderMark(assertEqual) {
+	const files = [
+		'# note\n\nexport a = "x #y" # note\n\tb="1\n2"\n  c=0012  \n',
+		"a='x #y'\nb=\"1\\n2\"\nc=0012\t# note\n\x1a",
+		'\n{"a": "x #y",\n "b": "1\\n2", "c": "0012"}\n',
+		"# note\n---\na: 'x #y' # note\nb: |-\n  1\n  2\n\nc: 0012\n...\n",
+	];
+	for (const file of files)
+		for (const ending of ["\n", "\r\n", "\r"])
+			assertEqual(parseSecret(`\uFEFF${file.replaceAll("\n", ending)}`).data, { a: "x #y", b: "1\n2", c: "0012" });
+}
+
+export function yamlKeepsItsStructureAndTheTextOfNumbers(assertEqual) {
+	const text =
+		"db:\n  url: a://b:1/c=d#e\n  hosts:\n  - a\n  - 'b''s'\n  none:\nv: 1.10\nok: no\npem: |\n  # x\n\n   y\n";
+	assertEqual(
+		JSON.stringify(parseSecret(text).data),
+		'{"db":{"url":"a://b:1/c=d#e","hosts":["a","b\'s"],"none":null},"v":1.10,"ok":"no","pem":"# x\\n\\n y\\n"}',
+	);
+}
+
+export function anInvalidFileIsRejectedWithItsLineAndWithoutItsValues(assertEqual) {
+	const files = [
+		'a=1\nb="s3cret',
+		'a=1\nb="s3"cret"',
+		"a=1\ns3cret",
+		"a: 1\nb: *s3cret",
+		"a: 1\nb: >\n  s3cret",
+		"a: 1\n  s3cret",
+		"a: 1\n  b: s3cret",
+		"a: 1\na: s3cret",
+		"a: 1\n---\nb: s3cret",
+		"a:\n- b: s3cret",
+		"a:\n\tb: s3cret",
+		"  a: 1\nb: s3cret",
+	];
+	for (const file of files) {
+		const message = describeFailure(() => parseSecret(file));
+		assertEqual([file, message.slice(0, 6), message.includes("s3")], [file, "Line 2", false]);
+	}
+}
+
+export function ambiguousDotenvLinesImportWithAWarning(assertEqual) {
+	for (const line of ["a=2", "b=$\u007Ba}/x", "b=“x”", 'b="C:\\new"'])
+		assertEqual([line, parseSecret(`a=1\n${line}`).warnings.length], [line, 1]);
+}
+
+export function aKeyThatIsNoVariableNameIsNotExportedAsDotenv(assertEqual) {
+	for (const key of ["a b", "a\nb", "a\n", "$(id)", "a=b", "a-b", "#a", ""])
+		assertEqual(describeFailure(() => formatDotenv({ [key]: "x" })).includes("is not a valid name"), true);
+}
