@@ -84,6 +84,25 @@ def test_shipped_stanzas_give_an_audited_server_with_an_administrator(tmp_path, 
         assert "main/" in cluster.root(cluster["n0"], "GET", "sys/audit").data
 
 
+@pytest.mark.slow
+def test_shipped_stanzas_leave_a_cluster_with_unseal_keys_intact(tmp_path):
+    """The node asks for a seal migration, and the earlier configuration still works."""
+    stanzas = INITIALIZE.read_text().replace("/vault/logs", str(tmp_path))
+    with closing(Cluster(tmp_path, 1, seal="", plan=(1, 1), environment={"SEAL_KEY": "ab" * 32})) as cluster:
+        (node,) = cluster
+        cluster.found()
+        cluster.stop(node)
+        node.extra = stanzas
+        cluster.start(node)
+        assert node.request("GET", "sys/seal-status").body["migration"]
+        assert "migrate" in node.request("PUT", "sys/unseal", {"key": cluster.shares[0]}).errors
+        cluster.stop(node)
+        node.extra = ""
+        cluster.start(node)
+        assert not node.request("PUT", "sys/unseal", {"key": cluster.shares[0]}).body["sealed"]
+        assert "userpass/" not in cluster.root(cluster.leader(), "GET", "sys/auth").data
+
+
 def takes(command, **environment):
     done = subprocess.run(command, env=environment, check=False, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr

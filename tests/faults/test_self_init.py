@@ -164,7 +164,7 @@ def test_founder_that_lost_its_disk_waits_for_its_cluster_and_rejoins(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("storage", ["raft", "postgresql"])
+@pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
 def test_emptied_node_rejoins_without_the_first_password(cluster, storage):
     start_together(cluster, cluster)
     cluster_id = require_one_cluster(cluster)
@@ -175,6 +175,31 @@ def test_emptied_node_rejoins_without_the_first_password(cluster, storage):
     del node.environment["FIRST_PASSWORD"]
     cluster.start(node)
     assert require_one_cluster(cluster) == cluster_id
+
+
+@pytest.mark.slow
+def test_restored_snapshot_replaces_the_initial_state_and_the_stanzas_do_not_run_again(tmp_path):
+    options = {"extra": ADMINISTRATOR + "workers = 0\n", "environment": ENVIRONMENT}
+    with closing(Cluster(tmp_path, 1, **options)) as cluster:
+        (node,) = cluster
+
+        def log_in(password):
+            reply = cluster.leader().request("POST", "auth/userpass/login/admin", {"password": password})
+            cluster.token = reply.body["auth"]["client_token"]
+
+        cluster.start(node)
+        log_in(PASSWORD)
+        cluster.root(node, "POST", "auth/userpass/users/admin/password", {"password": "changed"})
+        snapshot = cluster.root(node, "GET", "sys/storage/raft/snapshot").raw
+        cluster.stop(node)
+        cluster.wipe(node)
+        cluster.start(node)
+        log_in(PASSWORD)
+        cluster.root(node, "POST", "sys/storage/raft/snapshot-force", snapshot)
+        cluster.stop(node)
+        cluster.start(node)
+        log_in("changed")
+        assert node.log.count("running the initialize requests") == 2
 
 
 @pytest.mark.slow

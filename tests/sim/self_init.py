@@ -32,7 +32,7 @@ class SimNode:
         self.node_id = f"{self.world.rng.random()}" if self.world.generates_ids else self.address
 
     def start(self) -> None:
-        self.election = self.world.election_type(self.node_id, f"{self.world.rng.random()}", self.address)
+        self.election = self.world.election_type(self.node_id, f"{self.world.rng.random()}")
         self.is_invited = False
         self.tasks = [self._initialize(), self._join()]
 
@@ -79,9 +79,10 @@ class SelfInitWorld:
         self.rng = rng = random.Random(seed)
         self.election_type = election_type
         self.generates_ids = rng.random() < 0.5
-        self.lists_itself = rng.random() < 0.5
         self.fault_rate = rng.choice([0.01, 0.03, 0.1])
         self.nodes = [SimNode(self, f"http://n{number}") for number in range(rng.choice([1, 2, 3, 3, 3, 5]))]
+        # A list of one address blocks the election.
+        self.lists_itself = len(self.nodes) == 2 or (len(self.nodes) > 2 and rng.random() < 0.5)
         self.cut_links: set[tuple[str, str]] = set()
         self.paused: SimNode | None = None
         self.counts: Counter[str] = Counter()

@@ -193,6 +193,13 @@ async def test_unusable_stanza_stops_the_start_before_anything_is_written(tmp_pa
     assert (finding.about, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
 
 
+async def test_empty_node_without_a_variable_or_a_reachable_peer_says_how_to_rejoin(tmp_path):
+    retry_join = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
+    with pytest.raises(ConfigInvalid, match=r"FIRST_PASSWORD is not set\. .*start one of its nodes first"):
+        async with running_node(write_config(tmp_path, ADMINISTRATOR, "raft", storage_settings=retry_join), {}):
+            pass
+
+
 @pytest.mark.integration
 async def test_initialized_node_ignores_the_stanzas_and_their_variables(tmp_path):
     async with running_node(write_config(tmp_path, TOKEN)):
@@ -220,6 +227,17 @@ async def test_dev_server_runs_the_requests(tmp_path):
     flags = {"dev": True, "dev_root_token_id": "root", "dev_listen_address": "127.0.0.1:0"}
     async with running_node(str(tmp_path / "dev.hcl"), **flags) as node:
         assert "x/" in (await call(node, "read", "sys/mounts", "root"))["data"]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("ceremony", ["generate-root/attempt", "rekey/init", "rekey-recovery-key/init"])
+async def test_no_share_completes_a_ceremony_while_there_are_no_recovery_keys(tmp_path, ceremony):
+    plan = {"secret_shares": 1, "secret_threshold": 1} if "rekey" in ceremony else {}
+    async with running_node(write_config(tmp_path, TOKEN)) as node:
+        attempt = await call(node, "update", f"sys/{ceremony}", "", **plan)
+        for key in ("00" * 32, "01" * 33):
+            with pytest.raises(RequestFailed, match="status 400"):
+                await call(node, "update", f"sys/{ceremony.split('/')[0]}/update", "", key=key, nonce=attempt["nonce"])
 
 
 @pytest.mark.integration

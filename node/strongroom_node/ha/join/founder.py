@@ -29,7 +29,6 @@ class NodeReport(msgspec.Struct, frozen=True):
     node_id: str = ""
     incarnation: str = ""
     """A random ID of the process. During one process, storage that has data never becomes empty."""
-    api_address: str = ""
     is_non_voter: bool = False
     peers: tuple[str, ...] = ()
     """The sorted IDs of all nodes in its last complete survey, including itself."""
@@ -49,8 +48,8 @@ class Decision(NamedTuple):
 class FounderElection:
     """One process's part in the election. A survey must start after the previous one was passed to `decide`."""
 
-    def __init__(self, node_id: str, incarnation: str, api_address: str, *, is_non_voter: bool = False) -> None:
-        self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, api_address, is_non_voter)
+    def __init__(self, node_id: str, incarnation: str, *, is_non_voter: bool = False) -> None:
+        self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, is_non_voter)
         self._peers: tuple[str, ...] = ()
         self._claimed_among: frozenset[str] | None = None  # the incarnations in the survey that led to the claim
 
@@ -78,16 +77,17 @@ class FounderElection:
 
     def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
         """Return why these may not be all of the cluster's nodes, or ""."""
+        # A load balancer may lead each node to itself, and may be their common api_addr, so no response rules it out.
+        if len(reports) == 1:
+            return (
+                f"the only retry_join address, {next(iter(reports))}, may be a load balancer: list every node by its"
+                " own address, including this one, or remove retry_join if this is the only node"
+            )
         if len({report.incarnation for report in reports.values()}) < len(reports):
             return "two retry_join addresses lead to the same node: list each node once, by its own address"
         if len(set(self._peers)) < len(self._peers):
             return "two nodes have the same node_id"
         for address, report in reports.items():
-            if len(reports) == 1 and address.rstrip("/") != report.api_address.rstrip("/"):
-                return (
-                    f"the only retry_join address, {address}, is not the api_addr of the node that responded and may"
-                    " be a load balancer: list every node by its own address"
-                )
             if report.incarnation != self._identity.incarnation and report.peers != self._peers:
                 return (
                     f"{address} has reached the nodes [{', '.join(report.peers)}] and this node"

@@ -40,7 +40,7 @@ class SelfInitializer:
         self._evaluator = evaluator
         self._key_store = core.seal_manager.key_store
         self._election = FounderElection(
-            core.cluster.node_id, random_uuid(), core.config.api_addr, is_non_voter=core.config.joins_as_non_voter
+            core.cluster.node_id, random_uuid(), is_non_voter=core.config.joins_as_non_voter
         )
         self._records: list[Operation] | None = None
         self._reason = ""

@@ -57,11 +57,16 @@ async def require_stanzas_or_cluster(config: ServerConfig, evaluator: ValueEvalu
     """Raise as `check_stanzas` does, unless there is a cluster to join. Its first password may be long gone."""
     try:
         check_stanzas(config, evaluator)
-    except ConfigInvalid:
+    except ConfigInvalid as error:
         targets = build_join_targets(config.storage.raft if config.storage is not None else None)
+        if not targets:
+            raise
         can_only_join = any(target.discovery for target in targets)
         if not can_only_join and find_member(await survey_nodes(targets)) is None:
-            raise
+            raise ConfigInvalid(
+                f"{error}. No node in retry_join responded as a member of a cluster; to join an existing one, start"
+                " one of its nodes first"
+            ) from error
 
 
 async def check_before_opening(config: ServerConfig, environ: Mapping[str, str]) -> ValueEvaluator:

@@ -6,7 +6,7 @@ EMPTY, CLAIMED, MEMBER = NodeState.EMPTY, NodeState.CLAIMED, NodeState.MEMBER
 
 
 def build_report(name, **changes):
-    fields = {"state": EMPTY, "node_id": name, "incarnation": f"{name}1", "api_address": f"http://{name}"}
+    fields = {"state": EMPTY, "node_id": name, "incarnation": f"{name}1"}
     return NodeReport(**fields | {"peers": ("a", "b", "c")} | changes)
 
 
@@ -17,7 +17,7 @@ def build_survey(**reports):
 
 
 def create_election(name="a", **options):
-    return FounderElection(name, f"{name}1", f"http://{name}", **options)
+    return FounderElection(name, f"{name}1", **options)
 
 
 def decide_twice(election, survey, storage=EMPTY):
@@ -79,7 +79,7 @@ def test_non_voter_is_not_founder():
     assert decide_twice(create_election("b"), build_survey(a=build_report("a", is_non_voter=True))).is_founder
 
 
-def test_single_address_counts_only_if_it_is_the_address_of_the_node_that_responds():
-    own_report = build_report("a", peers=("a",))
-    assert "may be a load balancer" in decide_twice(create_election(), {"http://vault": own_report}).reason
-    assert decide_twice(create_election(), {"http://a/": own_report}).is_founder
+@pytest.mark.parametrize("report", [build_report("a", peers=("a",)), build_report("b", peers=("a", "b"))])
+def test_single_address_may_be_a_load_balancer_and_blocks_the_election(report):
+    address = f"http://{report.node_id}"
+    assert "may be a load balancer" in decide_twice(create_election(), {address: report}).reason
