@@ -1,12 +1,15 @@
 """External keys in SoftHSM."""
 
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from pathlib import Path
 
 import pkcs11
 import pytest
 from pkcs11 import Attribute, KeyType
 from pkcs11.util.ec import encode_named_curve_parameters
-from support.harness.clusters.cluster import PATIENT, Cluster
+from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.sites import DR, running_sites
 from support.harness.clusters.workers import only_workers, workers
 from support.harness.node import running_node
@@ -130,3 +133,57 @@ def test_workers_of_standbys_and_of_a_secondary_sign_through_a_failover(hsm, tmp
         sites.succeed(east, f"{CONFIG}/keys/k/grants/app", method="DELETE")
         assert all("missing grant" in sign(node).errors for node in east.running())
         west.wait(lambda: "missing grant" in sign(west.running()[0]).errors, "the secondary rejects the mount")
+
+
+@pytest.fixture
+def hanging_cluster(hsm, tmp_path):
+    """Run a node whose seal and whose transit key `app/keys/e` share the library of `hanging_pkcs11.c`."""
+    library, source = tmp_path / "hanging.so", Path(__file__).with_name("hanging_pkcs11.c")
+    defines = f'-DTARGET="{hsm.softhsm.library}"', f'-DDIRECTORY="{tmp_path}"'
+    subprocess.run(["cc", "-shared", "-fPIC", *defines, "-o", library, source], check=True)
+    key, seal_label = hsm.create_key("k", "p256"), hsm.softhsm.add_key()
+    settings = f'lib = "{library}"\ntoken_label = "seal"\nkey_label = "{seal_label}"\npin = "{PIN}"'
+    options = {
+        "seal": 'seal "pkcs11" {{\n' + settings + "\n}}\n",
+        "extra": f'pkcs11_libraries {{ softhsm = "{library}" }}\n',
+        "environment": {**PATIENT, "SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")},
+    }
+    with running_cluster(tmp_path / "cluster", 1, **options) as cluster:
+        cluster.wait(lambda: cluster.format() >= 4, "the storage format is raised")
+        for path, body in (
+            ("sys/mounts/app", {"type": "transit"}),
+            (CONFIG, hsm.config),
+            (f"{CONFIG}/keys/k", key),
+            (f"{CONFIG}/keys/k/grants/app", None),
+            ("app/keys/e", {"type": "external-key", "external_key_ref": "hsm:k"}),
+        ):
+            cluster.root(cluster.leader(), "POST", path, body)
+        yield cluster
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["hang", "fail"], ids=["in-a-call", "in-finalize"])
+def test_hung_library_blocks_neither_other_requests_nor_shutdown(hanging_cluster, tmp_path, fault):
+    cluster, node = hanging_cluster, hanging_cluster.leader()
+
+    def sign():
+        return node.request("POST", "app/sign/e", {"input": "YQ=="}, cluster.token, seconds=60)
+
+    with ThreadPoolExecutor() as pool:
+        (tmp_path / fault).touch()
+        signing = pool.submit(sign)
+        cluster.wait((tmp_path / "hanging").exists, "the library hangs")
+        cluster.root(node, "POST", "app/keys/local")
+        assert not cluster.root(node, "GET", "sys/seal-status").body["sealed"]
+        assert (signing.result().status, "external-keys/hsm" in signing.result().errors) == (503, True)
+    (tmp_path / fault).unlink()
+    cluster.wait(lambda: sign().status == 200, "the key signs again")
+    (tmp_path / fault).touch()
+    assert sign().status == 503
+    assert cluster.stop(node) == 0
+
+
+@pytest.mark.slow
+def test_node_stops_although_its_idle_library_would_hang(hanging_cluster, tmp_path):
+    (tmp_path / "hang").touch()
+    assert hanging_cluster.stop(hanging_cluster.leader()) == 0

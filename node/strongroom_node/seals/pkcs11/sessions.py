@@ -1,6 +1,7 @@
 """Sessions with a PKCS#11 token, for the seal and external keys. Each call opens its own, so it survives a restart."""
 
 import asyncio
+import ctypes
 import os
 import threading
 from collections.abc import Callable
@@ -96,8 +97,9 @@ class TokenSessions:
             ) from None
         except PKCS11Error as error:
             if library is not None:
-                with suppress(PKCS11Error):
-                    library.finalize()  # many libraries reconnect and find new tokens only when they are initialized
+                _finalize_library(
+                    library, path
+                )  # many libraries reconnect and find new tokens only when they are initialized
             raise SealUnavailable(f"the HSM is unavailable: {get_error_name(error)}") from None
         finally:
             lock.release()
@@ -127,9 +129,31 @@ class TokenSessions:
 
 def _load_library(path: str) -> Any:
     try:
-        return pkcs11.lib(path)
+        library = pkcs11.lib(path)
     except PKCS11Error as error:
         raise SealUnavailable(f"lib cannot be loaded or initialized: {get_error_name(error)}") from None
+    # Never release the object: its destructor calls into the library, which would block the exit if the HSM hangs.
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(library))
+    return library
+
+
+class _FunctionList(ctypes.Structure):
+    """The start of `CK_FUNCTION_LIST`."""
+
+    _fields_ = (
+        ("version", ctypes.c_ubyte * 2),
+        ("C_Initialize", ctypes.c_void_p),
+        ("C_Finalize", ctypes.CFUNCTYPE(ctypes.c_ulong, ctypes.c_void_p)),
+    )
+
+
+def _finalize_library(library: Any, path: str) -> None:
+    """Finalize through ctypes, which releases the GIL. python-pkcs11 holds it, so a hang would stop the node."""
+    functions = ctypes.POINTER(_FunctionList)()
+    if ctypes.CDLL(path).C_GetFunctionList(ctypes.byref(functions)) == 0:
+        functions.contents.C_Finalize(None)
+    with suppress(PKCS11Error):
+        library.finalize()  # returns at once, and marks the object as uninitialized
 
 
 def get_error_name(error: PKCS11Error) -> str:
