@@ -51,6 +51,9 @@ class Pod:
     def log_in(self, token):
         self.auth.renewer.restore(encode_response({"auth": {"client_token": token, "lease_duration": 600}}).envelope())
 
+    def with_approval(self, **_options):
+        return self
+
     async def request(self, *_arguments, **_options):
         if isinstance(response := self.responses.pop(0), Exception):
             raise response
