@@ -30,7 +30,8 @@ GRANTS_MAX: Final = 256
 """Per key. They are stored in its record."""
 
 _FORMAT: Final = 4
-_ADDRESS_FIELDS: Final = ("address", "endpoint")
+_SERVER_FIELDS: Final = ("address", "endpoint", "tls_skip_verify", "tls_ca_cert_bytes", "tls_server_name")
+"""The fields that decide which server receives the credentials."""
 _REDACTED: Final = "(redacted)"
 
 
@@ -118,10 +119,10 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
 
 async def _require_credentials_for_new_address(before: ProviderConfig, after: ProviderConfig, request: Request) -> None:
     """Reject a patch that would send a stored credential, which the caller cannot read, to another server."""
-    if any(before.values.get(name) != after.values.get(name) for name in _ADDRESS_FIELDS):
+    if any(before.values.get(name) != after.values.get(name) for name in _SERVER_FIELDS):
         fields = (await load_provider(before.plugin)).config_fields
         if kept := [name for name in before.values if fields[name].secret and name not in request.data]:
-            raise BadRequest(f"another address needs the credentials again: {', '.join(kept)}")
+            raise BadRequest(f"another address or TLS verification needs the credentials again: {', '.join(kept)}")
 
 
 async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, logs_in: bool) -> None:

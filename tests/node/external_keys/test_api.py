@@ -96,6 +96,12 @@ async def test_patch_cannot_send_the_stored_token_to_another_address(node):
     await node.request("patch", f"{CONFIGS}/r", "root", other, token="new")
 
 
+@pytest.mark.parametrize("change", [{"tls_skip_verify": True}, {"tls_server_name": "a"}, {"tls_ca_cert_bytes": "a"}])
+async def test_patch_cannot_change_the_verification_of_the_server_that_receives_the_stored_token(node, change):
+    await node.request("update", f"{CONFIGS}/r", "root", REMOTE)
+    assert "credentials again: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", change))
+
+
 async def test_node_that_lacks_the_library_reports_the_connection_as_failed(node):
     node.core.config.pkcs11_libraries["vendor"] = "/nonexistent/library.so"
     await node.request("update", f"{CONFIGS}/r", plugin="pkcs11", lib="vendor", slot=1, pin="1234", verify=False)
