@@ -121,8 +121,10 @@ async def _require_credentials_for_new_address(before: ProviderConfig, after: Pr
     """Reject a patch that would send a stored credential, which the caller cannot read, to another server."""
     if any(before.values.get(name) != after.values.get(name) for name in _SERVER_FIELDS):
         fields = (await load_provider(before.plugin)).config_fields
-        if kept := [name for name in before.values if fields[name].secret and name not in request.data]:
-            raise BadRequest(f"another address or TLS verification needs the credentials again: {', '.join(kept)}")
+        if omitted_secrets := [name for name in before.values if fields[name].secret and name not in request.data]:
+            raise BadRequest(
+                f"another address or TLS verification needs the credentials again: {', '.join(omitted_secrets)}"
+            )
 
 
 async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, logs_in: bool) -> None:
