@@ -80,7 +80,8 @@ def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
 
 def test_the_web_ui_loads_from_the_wheel(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
     wheel.extractall(tmp_path)
-    program = "from strongroom_node.http import ui; print(ui.DIRECTORY, *ui.load_assets().uncompressed)"
+    assets = "ui.load_assets(disable_session_storage=False)"
+    program = f"from strongroom_node.http import ui; print(ui.DIRECTORY, *{assets}.uncompressed)"
     result = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
     directory, *paths = result.stdout.split()
     assert Path(directory).is_relative_to(tmp_path)
