@@ -72,13 +72,14 @@ async def test_rotations_and_new_credentials_emit_events(node, user):
     await log.start_recording()
     position = log.get_position()
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    await node.request("read", "database/creds/readonly")
+    lease_id = (await node.request("read", "database/creds/readonly")).secret.lease_id
     await node.expect_error("update", "database/static-roles/x", db_name="pg", username="absent", rotation_period="1h")
     assert [f"{event.type} {event.path}".replace("database/", "") for event, _ in log.read_after(position, 20)] == [
         *("static-role-create static-roles/app", "static-creds-create static-creds/app", "rotate rotate-role/app"),
         *("creds-create creds/readonly", "static-role-create static-roles/x"),
         *("static-creds-create-fail static-creds/x", "rotate-fail rotate-role/x", "static-role-delete static-roles/x"),
     ]
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)  # other tests share the server
 
 
 async def test_role_outside_allowed_roles_can_be_neither_read_nor_rotated(node, run_sql, user):
