@@ -40,9 +40,14 @@ def build_wheel(directory: Path) -> Path:
     return wheel
 
 
-def test_the_package_exports_ten_names():
+def test_the_package_exports_only_its_documented_names():
     names = {"Client", "Secret", "Lease", "approle", "kubernetes", "jwt", "token"}
-    assert set(strongroom_client.__all__) == names | {"RequestRejected", "NotFound", "OutcomeUnknown"}
+    assert set(strongroom_client.__all__) == names | {
+        "RequestRejected",
+        "NotFound",
+        "OutcomeUnknown",
+        "ApprovalRequired",
+    }
     assert [getattr(strongroom_client, name).__name__ for name in dir(strongroom_client)] == strongroom_client.__all__
     assert not hasattr(strongroom_client, "Other")
 
