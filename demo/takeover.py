@@ -96,7 +96,7 @@ def configure_nodes(directory: Path) -> tuple[Node, Node]:
     for node in (old, new):
         (node.folder / "data").mkdir(parents=True)
         storage = RAFT.format(name="node-1", folder=node.name, joins="")
-        text = CONFIGURATION.format(storage=storage, port=port, cluster_port=cluster_port, seal="")
+        text = CONFIGURATION.format(storage=storage, port=port, cluster_port=cluster_port, stanzas="")
         (directory / f"{node.name}.hcl").write_text(text)
     return old, new
 
