@@ -22,6 +22,7 @@ const ICONS = {
 	swap: "M4 8h15l-4-4M20 16H5l4 4",
 	box: "M4 8l8-4 8 4v9l-8 4-8-4zM4 8l8 4 8-4M12 12v9",
 	user: `${circle(12, 8, 4)}M4 21c1-8 15-8 16 0`,
+	group: `${circle(9, 8, 3.5)}M2 20c1-7 13-7 14 0M16 5a3.5 3.5 0 0 1 0 6.5M18 15c2 1 3.5 2.5 4 5`,
 	shield: "M12 3l8 3c0 8-2 12-8 15-6-3-8-7-8-15z",
 	cluster: `${circle(12, 5, 2.5)}${circle(5, 18, 2.5)}${circle(19, 18, 2.5)}M11 8l-5 8M13 8l5 8M8 18h8`,
 	archive: "M3 5h18v4H3zM5 9v11h14V9M10 13h4",

@@ -42,10 +42,12 @@ async function drawImage(canvas, encoded) {
 	Object.assign(canvas, { width: image.width, height: image.height }).getContext("2d").drawImage(image, 0, 0);
 }
 
+/** Draw a QR code from a PNG in base64. */
+export const QRCode = (/** @type {string} */ encoded) =>
+	h("canvas", { role: "img", "aria-label": "QR code", oncreate: (canvas) => drawImage(canvas, encoded) });
+
 const Revealed = (name, text) =>
-	name === "barcode" && text.startsWith(PNG_IN_BASE64)
-		? h("canvas", { role: "img", "aria-label": "QR code", oncreate: (canvas) => drawImage(canvas, text) })
-		: h("pre", { translate: "no" }, text);
+	name === "barcode" && text.startsWith(PNG_IN_BASE64) ? QRCode(text) : h("pre", { translate: "no" }, text);
 
 /** Draw a masked value with buttons that reveal and copy it. `id` must be unique on the page. */
 export function SecretValue(name, value, id = name) {

@@ -1,0 +1,62 @@
+// The frame of a handwritten form, and writes that succeed or fail together.
+
+import { h } from "../render.js";
+import { Button, Field, Notice } from "./basics.js";
+import { WhyDenied } from "./page.js";
+
+/**
+ * Draw a form around `fields`. It keeps `isBusy` and `error` in `state`, and shows what `submit` throws.
+ * @param {{state: any, action: string, kind?: string, submit: () => unknown, others?: any}} options
+ */
+export function JobForm({ state, action, kind = "primary", submit, others }, ...fields) {
+	async function onsubmit() {
+		if (state.isBusy) return;
+		Object.assign(state, { isBusy: true, error: null });
+		try {
+			await submit();
+		} catch (error) {
+			state.error = error;
+		}
+		state.isBusy = false;
+	}
+	return h(
+		"form",
+		{ onsubmit },
+		fields,
+		state.error && Notice("danger", state.error.message, " ", WhyDenied(state.error)),
+		h("div", { class: "actions" }, Button({ kind, type: "submit", busy: state.isBusy }, action), others),
+	);
+}
+
+/**
+ * Draw a field that edits the text in `state[name]`. Other options go to `Field`.
+ * @param {any} state
+ * @param {string} name
+ * @param {string} label
+ */
+export const TextField = (state, name, label, options = {}, ...children) =>
+	Field(
+		{
+			id: `job-${name}`,
+			label,
+			value: state[name] ?? "",
+			oninput: (event) => (state[name] = event.target.value),
+			...options,
+		},
+		...children,
+	);
+
+/**
+ * Run `task(onFailure)`. If it throws, delete what it has created: call the functions that it passed, the last one first.
+ * @param {(onFailure: (what: string, revert: () => Promise<unknown>) => void) => Promise<any>} task
+ */
+export async function runWithRollback(task) {
+	const steps = [];
+	try {
+		return await task((what, revert) => steps.unshift({ what, revert }));
+	} catch (error) {
+		for (const { what, revert } of steps)
+			await revert().catch(() => (error.message += `\nThe new ${what} remains, because it could not be deleted.`));
+		throw error;
+	}
+}
