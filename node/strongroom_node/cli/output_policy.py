@@ -74,6 +74,7 @@ SUDO: Final = (
     "sys/usage/counters",
     "sys/usage/denials",
     "sys/usage/growth",
+    "sys/usage/requests",
     "sys/usage/stale",
     "sys/who",
 )

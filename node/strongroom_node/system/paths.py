@@ -43,6 +43,7 @@ from strongroom_node.system.seal import ceremonies, keys
 from strongroom_node.system.seal import change as seal_change
 from strongroom_node.system.usage import lease_owners, namespace_limits
 from strongroom_node.system.usage import reports as usage_reports
+from strongroom_node.system.usage import series as usage_series
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
@@ -59,6 +60,7 @@ PATHS: tuple[Path, ...] = (
     *replay.PATHS,
     *policy_tests.PATHS,
     *usage_reports.PATHS,
+    *usage_series.PATHS,
     *search.PATHS,
     *imports.PATHS,
     *move.PATHS,

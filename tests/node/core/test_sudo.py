@@ -42,7 +42,7 @@ PROTECTED = [
     ("update", "sys/rotate"),
     ("update", "sys/seal"),
     ("update", "sys/step-down"),
-    *(("read", f"sys/usage/{report}") for report in ("callers", "denials", "growth", "stale")),
+    *(("read", f"sys/usage/{report}") for report in ("callers", "denials", "growth", "requests", "stale")),
     ("delete", "sys/usage/counters"),
 ]
 

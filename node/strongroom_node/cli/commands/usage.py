@@ -1,7 +1,8 @@
-"""`usage callers`, `growth` and `stale`."""
+"""`usage callers`, `requests`, `growth` and `stale`."""
 
 from typing import Any, Final
 
+from strongroom_client.common.durations import SECOND
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
@@ -54,6 +55,23 @@ def _report_callers(context: Context) -> int:
         if caller["logins"] >= FREQUENT_LOGINS_MIN and caller["requests"] <= 2 * caller["logins"]:
             hint = "logs in for almost every request. It should reuse its token, or use batch tokens."
             context.streams.print_line(f"\n{format_owner_name(caller)} {hint}")
+    return OK
+
+
+def _report_requests(context: Context) -> int:
+    fields = {
+        "interval": context.flags.get_string("interval"),
+        "since": context.flags.get_int("since") // SECOND,
+        "caller": "".join(context.arguments),
+    }
+    data = fetch_report(context, "Error reporting requests", "GET", "sys/usage/requests", fields)
+    if context.format != "table":
+        return print_value(context, data)
+    titles = ("Requests", "Denied", "Logins")
+    rows = [
+        [format_time(point["time"]), *(f"{point[title.lower()]:,}" for title in titles)] for point in data["series"]
+    ]
+    context.streams.print_table(("From", *titles), rows)
     return OK
 
 
@@ -120,6 +138,20 @@ CALLERS: Final = Command(
     $ vault usage callers -since=1h""",
     _report_callers,
     flags=(FORMAT, LIMIT, declare_since("24h")),
+)
+REQUESTS: Final = Command(
+    "[options] [CALLER_ID]",
+    """Shows the numbers of requests, denials and logins over time, of all callers or of one
+from "usage callers". Needs sudo on sys/usage/requests.
+
+    $ vault usage requests -interval=day -since=168h""",
+    _report_requests,
+    flags=(
+        FORMAT,
+        Flag("interval", '"minute", "hour" or "day".', default="hour", choices=("minute", "hour", "day")),
+        Flag("since", "Length of the period; by default the maximum: 1h, 24h or 30 days.", kind="duration"),
+    ),
+    arguments_max=1,
 )
 GROWTH: Final = Command(
     "[options]",

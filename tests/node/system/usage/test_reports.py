@@ -1,4 +1,4 @@
-"""`sys/usage/{callers,growth,stale,counters}`."""
+"""`sys/usage/{callers,requests,growth,stale,counters}`."""
 
 import pytest
 from support.harness.node import running_node
@@ -7,9 +7,9 @@ from support.harness.usage import create_operator, log_in, pass_time, rule, send
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.system.usage import reports as usage_reports
 from strongroom_node.usage import counting
-from strongroom_node.usage.rollup import DAY, HOUR
+from strongroom_node.usage.rollup import DAY, HOUR, MINUTE
 
-REPORTS = ("callers", "growth", "stale", "denials")
+REPORTS = ("callers", "growth", "stale", "denials", "requests")
 
 
 async def report(node, name, token="root", **fields):
@@ -38,6 +38,26 @@ async def test_callers_report_has_requests_logins_and_tokens(node):
     assert [callers["auth/approle/ role batch"][name] for name in fields] == [5, 5, 5, 0, 5]
     assert [callers["auth/approle/ role web"][name] for name in fields] == [1, 0, 0, 1, 1]
     assert callers["auth/approle/ role batch"]["id"] in (await node.request("list", "sys/leases/owners")).data["keys"]
+
+
+@pytest.mark.parametrize(("interval", "step", "points"), [("minute", MINUTE, 60), ("hour", HOUR, 24), ("day", DAY, 30)])
+async def test_request_series_is_exact_for_its_whole_period_while_counters_are_merged(node, interval, step, points):
+    await node.policy("app", rule("secret/*", "read"))
+    await log_in(node, "other", "app")
+    for operations, steps in ((["read"], 1), (["read", "delete"], points - 2), (["delete"] * 3, 1), (["read"], 0)):
+        web = await log_in(node, "web", "app")
+        for operation in operations:
+            await send(node, operation, "secret/data/db", web)
+        await pass_time(node, steps * step)
+    [web_id] = [one["id"] for one in (await report(node, "callers")).data["callers"] if one["role"] == "web"]
+    series = (await report(node, "requests", interval=interval, caller=web_id)).data["series"]
+    totals = [(point["requests"], point["denied"], point["logins"]) for point in series]
+    assert totals == [(2, 1, 1), *[(0, 0, 0)] * (points - 3), (3, 3, 1), (1, 0, 1)]
+    previous, current = (await report(node, "requests", interval=interval, since=step + 1)).data["series"]
+    assert (previous["time"], current["time"]) == (series[-2]["time"], series[-1]["time"])
+    assert previous["requests"] > 3  # with those that created the role
+    with pytest.raises(BadRequest, match="covers at most"):
+        await report(node, "requests", interval=interval, since=step * points + 1)
 
 
 async def test_growth_report_compares_with_the_stored_usage_census_and_names_the_main_owner(node):

@@ -1,0 +1,82 @@
+"""`sys/usage/requests`: the numbers of requests, denials and logins by minute, hour or day."""
+
+import math
+from collections import Counter as Tally
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import AnyValue, Duration, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.usage.query import PERIOD_RESPONSE_FIELDS, UsageQuery, format_time, load_caller_acl
+from strongroom_node.usage.rollup import DAY, HOUR, MINUTE, RETENTION_SECONDS
+from strongroom_node.usage.totals import CHUNK_COUNTERS_MAX, LOGIN, WATCH, Caller, Counter
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, RETENTION_SECONDS)}
+"""The length of each interval, and the longest period whose counters are not yet merged into longer intervals."""
+
+
+async def report_requests(engine: "SystemEngine", request: Request) -> Response:
+    """Return the totals of each interval of the period, oldest first. The last interval is still in progress."""
+    interval, caller_id = request.get("interval"), request.get("caller")
+    step, seconds_max = INTERVALS[interval]
+    seconds = request.get("since") or seconds_max
+    if seconds > seconds_max:
+        raise BadRequest(f"a series by {interval} covers at most {seconds_max // HOUR}h; shorten the period")
+    query = UsageQuery(engine, await load_caller_acl(engine, request))
+    await query.start(seconds)
+    latest = int(engine.components.now()) // step * step
+    starts = range(latest - (math.ceil(seconds / step) - 1) * step, latest + 1, step)
+    query.since = starts[0]
+
+    @lru_cache(CHUNK_COUNTERS_MAX)  # an ID is a hash
+    def is_selected(caller: Caller) -> bool:
+        return not caller_id or caller.owner.id == caller_id
+
+    def add_counters(totals: Tally[tuple[int, str]], chunk: list[Counter]) -> None:
+        for key, total in chunk:
+            if key.operation == WATCH or not is_selected(key.caller):  # the request to sys/watch has its own counter
+                continue
+            start = min(total.last // step * step, latest)  # another node's clock may be ahead
+            totals[start, "logins" if key.operation == LOGIN else "requests"] += total.requests
+            if not key.is_allowed:
+                totals[start, "denied"] += total.requests
+
+    totals: Tally[tuple[int, str]] = await engine.components.usage.counters.reduce(query.since, Tally, add_counters)
+    series = [
+        {"time": format_time(start), **{name: totals[start, name] for name in ("requests", "denied", "logins")}}
+        for start in starts
+    ]
+    return query.respond(interval=interval, series=series)
+
+
+PATHS: Final = (
+    Path(
+        "usage/requests",
+        fields={
+            "interval": Text(
+                "Length of one point of the series.", choices=tuple(INTERVALS), default="hour", query=True
+            ),
+            "since": Duration(
+                "Length of the period. The default is the maximum: 1h by minute, 24h by hour, 30 days by day.",
+                query=True,
+            ),
+            "caller": Text("Count only the caller with this ID, from sys/usage/callers.", max_length=64, query=True),
+        },
+        read=report_requests,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        response_fields={
+            **PERIOD_RESPONSE_FIELDS,
+            "interval": Text("Length of one point of the series."),
+            "series": AnyValue("Points, oldest first, with time, requests, denied and logins."),
+        },
+        help="Show the numbers of requests, denials and logins over time.",
+    ),
+)
