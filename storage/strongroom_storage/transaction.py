@@ -146,6 +146,10 @@ class Transaction:
         overlays = (self._state.writes, self._barrier.in_flight)
         return sorted({key for overlay in overlays for key in listing.walk(overlay.seek, prefix)})
 
+    def is_format_readable(self, number: int) -> bool:
+        """Return whether all nodes can read format `number`, like `StorageView.is_format_readable`."""
+        return self._barrier.is_format_readable(number)
+
     def put(self, path: str, value: bytes) -> None:
         """Write a value. Raises KeyInvalid, KeyTooLong or ValueTooLarge."""
         if len(value) > VALUE_BYTES_MAX:

@@ -1,5 +1,6 @@
 """Rate limit rules and their buckets. Does no I/O."""
 
+from collections import Counter
 from collections.abc import Iterable
 from hashlib import blake2b
 from struct import Struct
@@ -50,17 +51,50 @@ class RateLimits:
     """An index of all quotas. A search takes one lookup per path segment and per distinct length of a glob."""
 
     def __init__(self, rules: Iterable[RateLimit] = ()) -> None:
-        """Index the rules by role and path. This runs after every change of a quota, so it does little for each."""
+        """Index the rules by role and path."""
+        self._by_target: dict[tuple[str, str], dict[str, RateLimit]] = {}
+        """The rules of each role and path, by name. Concurrent writes can create more than one."""
         self._by_role: dict[str, dict[str, RateLimit]] = {"": {}}
+        self._glob_counts: Counter[int] = Counter()
+        self._glob_lengths: list[int] = []
         for rule in rules:
-            paths = self._by_role.setdefault(rule.role.lower(), {}) if rule.role else self._by_role[""]
-            existing_rule = paths.setdefault(rule.path, rule)
-            if (
-                existing_rule is not rule and rule.name < existing_rule.name
-            ):  # all processes must agree, whatever their order of rules
-                paths[rule.path] = rule
-        lengths = {len(path) - 1 for paths in self._by_role.values() for path in paths if path[-1:] == "*"}
-        self._glob_lengths = sorted(lengths, reverse=True)
+            self.add(rule)
+
+    def add(self, rule: RateLimit) -> None:
+        """Index a rule whose name is not in the index."""
+        target = rule.role.lower(), rule.path
+        self._by_target.setdefault(target, {})[rule.name] = rule
+        self._select_rule(*target)
+        self._count_glob(rule.path, 1)
+
+    def remove(self, rule: RateLimit) -> None:
+        """Remove a rule that was added."""
+        target = rule.role.lower(), rule.path
+        del self._by_target[target][rule.name]
+        self._select_rule(*target)
+        self._count_glob(rule.path, -1)
+
+    def find_duplicate(self, rule: RateLimit) -> RateLimit | None:
+        """Return a rule with another name that has the same role and path."""
+        others = self._by_target.get((rule.role.lower(), rule.path), {}).values()
+        return next((other for other in others if other.name != rule.name and other.role == rule.role), None)
+
+    def _select_rule(self, role: str, path: str) -> None:
+        """Select the rule with the first name, so that all processes agree whatever their order of changes."""
+        if candidates := self._by_target[role, path]:
+            self._by_role.setdefault(role, {})[path] = candidates[min(candidates)]
+            return
+        del self._by_target[role, path], self._by_role[role][path]
+        if role and not self._by_role[role]:
+            del self._by_role[role]
+
+    def _count_glob(self, path: str, difference: int) -> None:
+        if not path.endswith("*"):
+            return
+        length = len(path) - 1
+        self._glob_counts[length] += difference
+        if self._glob_counts[length] in {0, 1}:
+            self._glob_lengths = sorted(+self._glob_counts, reverse=True)
 
     @property
     def has_roles(self) -> bool:

@@ -1,8 +1,8 @@
 """Storage of rate limit quotas, and the quota check for each request."""
 
 import math
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Collection
+from typing import Final, Protocol
 
 import msgspec
 
@@ -12,10 +12,18 @@ from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.request import Request
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.view import PrefixState
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import DecodedRecord
 
 EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
 """The paths that are exempt by default, because operators need them in an emergency."""
+
+_RULES: Final = "rate-limit/"
+_CHANGES: Final = "changes"
+_CHANGES_FORMAT: Final = 4
+"""Nodes of earlier formats change rules without recording it."""
+_NAMES_MAX: Final = 64
+"""Several times Terraform's default parallelism. A process that missed more changes scans all rules."""
 
 
 class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,6 +33,16 @@ class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
     enable_rate_limit_response_headers: bool = False
     rate_limit_exempt_paths: tuple[str, ...] = EXEMPT_PATHS
     absolute_rate_limit_exempt_paths: tuple[str, ...] = ()
+
+
+class QuotaChanges(msgspec.Struct, frozen=True, kw_only=True):
+    """The number of changes so far and the names of the latest, so that a process reloads only those rules.
+
+    An empty name stands for a change of the settings.
+    """
+
+    count: int = 0
+    names: tuple[str, ...] = ()
 
 
 class QuotaRoute(Protocol):
@@ -64,6 +82,10 @@ def _decode_rate_limit(value: bytes) -> RateLimit:
     return msgspec.msgpack.decode(value, type=RateLimit)
 
 
+def _decode_changes(value: bytes) -> QuotaChanges:
+    return msgspec.msgpack.decode(value, type=QuotaChanges)
+
+
 class QuotaStore:
     """The stored rate limits, cached until the quota generation changes."""
 
@@ -73,18 +95,29 @@ class QuotaStore:
         self._view = barrier.view("sys/quota/")
         self._now = now
         self._generation = -1
-        self._rules: dict[str, RateLimit] = {}
-        self._state: PrefixState | None = None
-        self._indexes: dict[str, int] = {}
-        """A rule's index is part of its bucket keys, so rewriting the rule resets them in every process."""
+        self._replacements = -1
+        self._change_count: int | None = None
+        self._rules: dict[str, DecodedRecord[RateLimit]] = {}
+        """A record's index is part of its bucket keys, so rewriting a rule resets them in every process."""
         self._limits = RateLimits()
         self._config = QuotaConfig()
         self._buckets = buckets
 
-    def get_rules(self) -> dict[str, RateLimit]:
-        """Return all rate limits by name."""
+    def list_names(self) -> Collection[str]:
+        """Return the names of all rate limits, unsorted."""
         self._load()
-        return self._rules
+        return self._rules.keys()
+
+    def get_rule(self, name: str) -> RateLimit | None:
+        """Return the rate limit with this name, or None."""
+        self._load()
+        record = self._rules.get(name)
+        return None if record is None else record.value
+
+    def find_duplicate(self, rule: RateLimit) -> RateLimit | None:
+        """Return a rate limit with another name that has the same role and path."""
+        self._load()
+        return self._limits.find_duplicate(rule)
 
     def get_config(self) -> QuotaConfig:
         """Return the global quota settings."""
@@ -95,37 +128,64 @@ class QuotaStore:
         generation = self._barrier.generation("quota")
         if generation == self._generation:
             return
-        names, state = self._view.list_changes("rate-limit/", self._state)
-        rules, indexes = self._rules.copy(), self._indexes.copy()
-        for name in names:
-            packed = self._view.get("rate-limit/" + name)
-            if packed is None:
-                rules.pop(name, None)
-                indexes.pop(name, None)
-            else:
-                rules[name], indexes[name] = _decode_rate_limit(packed), self._view.index_of("rate-limit/" + name)
-        self._rules, self._indexes, self._state = rules, indexes, state
+        packed = self._view.get(_CHANGES)
+        changes = None if packed is None else _decode_changes(packed)
+        names = None if changes is None else self._list_changed_names(changes, generation)
+        if names is None:
+            self._rules = self._view.table(_RULES, _decode_rate_limit, self._rules)
+            self._limits = RateLimits(record.value for record in self._rules.values())
+        else:
+            for name in filter(None, names):
+                self._reload_rule(name)
         value = self._view.get("config")
         self._config = QuotaConfig() if value is None else msgspec.msgpack.decode(value, type=QuotaConfig)
-        self._limits, self._generation = RateLimits(self._rules.values()), generation
+        self._generation, self._replacements = generation, self._barrier.keys.replacements
+        self._change_count = None if changes is None else changes.count
+
+    def _list_changed_names(self, changes: QuotaChanges, generation: int) -> tuple[str, ...] | None:
+        """Return the names that changed since the last load, or None if `changes` does not have them all."""
+        if self._change_count is None or self._replacements != self._barrier.keys.replacements:
+            return None
+        new_count = changes.count - self._change_count
+        # A generation can cover several changes. More generations than changes reveal a write through `sys/raw`.
+        return changes.names[-new_count:] if 0 < generation - self._generation <= new_count <= _NAMES_MAX else None
+
+    def _reload_rule(self, name: str) -> None:
+        if (previous := self._rules.pop(name, None)) is not None:
+            self._limits.remove(previous.value)
+        if (packed := self._view.get(_RULES + name)) is not None:
+            rule = _decode_rate_limit(packed)
+            self._rules[name] = DecodedRecord(self._replacements, self._view.index_of(_RULES + name), rule)
+            self._limits.add(rule)
 
     async def put(self, rule: RateLimit) -> None:
         """Store a rate limit, which resets the counts of its clients."""
         with self._view.transaction() as tx:
-            tx.put("rate-limit/" + rule.name, msgspec.msgpack.encode(rule))
+            tx.put(_RULES + rule.name, msgspec.msgpack.encode(rule))
+            self._record_change(tx, rule.name)
         await tx.commit()
 
     async def delete(self, name: str) -> None:
         """Delete a rate limit."""
         with self._view.transaction() as tx:
-            tx.delete("rate-limit/" + name)
+            tx.delete(_RULES + name)
+            self._record_change(tx, name)
         await tx.commit()
 
     async def configure(self, config: QuotaConfig) -> None:
         """Store the global quota settings."""
         with self._view.transaction() as tx:
             tx.put("config", msgspec.msgpack.encode(config))
+            self._record_change(tx, "")
         await tx.commit()
+
+    def _record_change(self, tx: Transaction, name: str) -> None:
+        packed = tx.get(_CHANGES)
+        if packed is None and not tx.is_format_readable(_CHANGES_FORMAT):
+            return
+        before = QuotaChanges() if packed is None else _decode_changes(packed)
+        after = QuotaChanges(count=before.count + 1, names=(*before.names, name)[-_NAMES_MAX:])
+        tx.put(_CHANGES, msgspec.msgpack.encode(after))
 
     def check(self, request: Request, route: QuotaRoute | None = None) -> None:
         """Count the request against the quota that governs it. Raises TooManyRequests."""
@@ -143,7 +203,7 @@ class QuotaStore:
         if rule is None:
             return
         decision = self._buckets.count_request(
-            rule, f"{self._indexes[rule.name]}/{request.remote_address}", self._now()
+            rule, f"{self._rules[rule.name].changed}/{request.remote_address}", self._now()
         )
         if decision.allowed:
             return

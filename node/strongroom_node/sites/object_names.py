@@ -14,7 +14,8 @@ from strongroom_storage.scope import CHANGE_MARKERS
 _PATHS: Final = {
     "sys/policy/acl/": "sys/policies/acl/",
     "sys/policy/password/": "sys/policies/password/",
-    "sys/quota/": "sys/quotas/",
+    "sys/quota/config": "sys/quotas/config",
+    "sys/quota/rate-limit/": "sys/quotas/rate-limit/",
     "core/config/": "sys/config/",
     "core/audit/devices": "sys/audit",
     "token/role/": "auth/token/roles/",
@@ -34,10 +35,10 @@ _OMITTED_PREFIXES: Final = (
     *("counters/", "core/usage-began", CHANGE_MARKERS),
     *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKERS)),
     *(f"identity/entity/{index}/" for index in ("name", "merged", "group", "joined")),
-    *(f"identity/group/{index}/" for index in ("name", "member", "child", "parent")),
+    *(f"identity/group/{index}/" for index in ("name", "member", "size", "child", "parent")),
     *("identity/alias/", "identity/group-alias/"),
     *("sync/queue/", "sync/secrets/", "sync/remote/"),
-    "core/trash/",
+    *("core/trash/", "sys/quota/changes"),
     *("events/", "webhooks/state/", "webhooks/queue/"),
 )
 """Tokens, leases, counters, and records that only change with an object that is reported.

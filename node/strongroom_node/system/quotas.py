@@ -21,12 +21,12 @@ QUOTAS_MAX = 10_000
 
 async def list_quotas(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the rate limit quotas."""
-    return listing(sorted(engine.components.quotas.get_rules()))
+    return listing(sorted(engine.components.quotas.list_names()))
 
 
 async def read_quota(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a rate limit quota."""
-    rule = engine.components.quotas.get_rules().get(request.get("name"))
+    rule = engine.components.quotas.get_rule(request.get("name"))
     if rule is None:
         return None
     return Response(
@@ -64,10 +64,9 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         block_interval=request.get("block_interval", 0.0),
         inheritable=request.get("inheritable", not path),
     )
-    existing = engine.components.quotas.get_rules()
-    for other in existing.values():
-        if other.name != rule.name and (other.path, other.role) == (rule.path, rule.role):
-            raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
+    if (other := engine.components.quotas.find_duplicate(rule)) is not None:
+        raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
+    existing = engine.components.quotas.list_names()
     if rule.name not in existing and len(existing) >= QUOTAS_MAX:
         raise BadRequest(f"the limit of {QUOTAS_MAX} rate limit quotas has been reached")
     await engine.components.quotas.put(rule)
@@ -100,7 +99,7 @@ def normalize_quota_path(root: Components, path: str) -> str:
 
 async def delete_quota(engine: "SystemEngine", request: Request) -> None:
     """Delete a rate limit quota."""
-    if request.get("name") in engine.components.quotas.get_rules():
+    if request.get("name") in engine.components.quotas.list_names():
         await engine.components.quotas.delete(request.get("name"))
 
 

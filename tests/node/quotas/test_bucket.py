@@ -96,3 +96,29 @@ def test_fractional_rate_is_rounded_down_and_quotas_count_separately():
     buckets = RateLimitBuckets()
     for rule in (first, second):
         assert [buckets.count_request(rule, "c", now).allowed for now in (0.0, 1.0, 59.9)] == [True, True, False]
+
+
+_RULES = st.builds(
+    RateLimit,
+    name=st.sampled_from("abcd"),
+    rate=st.just(1.0),
+    path=st.sampled_from(["", "a/", "a*", "a/b*", "a/c*", "a/b"]),
+    role=st.sampled_from(["", "r", "R"]),
+)
+
+
+@pytest.mark.integration
+@given(st.lists(st.tuples(_RULES, st.booleans()), max_size=12))
+def test_changed_index_equals_a_rebuilt_one(changes):
+    limits, rules = RateLimits(), {}
+    for rule, is_deleted in changes:
+        if rule.name in rules:
+            limits.remove(rules.pop(rule.name))
+        if not is_deleted:
+            rules[rule.name] = rule
+            limits.add(rule)
+    rebuilt = RateLimits(reversed(rules.values()))
+    assert limits.has_roles == any(rule.role for rule in rules.values())
+    for path in ("x", "ab", "a/b", "a/bc", "a/cd"):
+        for role in ("", "r"):
+            assert limits.find_most_specific(path, role) == rebuilt.find_most_specific(path, role)

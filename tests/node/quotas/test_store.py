@@ -1,9 +1,18 @@
-"""Which requests a quota counts."""
+"""Which requests a quota counts, and how other processes load changed quotas."""
 
+import asyncio
+
+import msgspec
 import pytest
+from support.harness.clocks import FakeClock
+from support.harness.mounted import open_memory
 from support.harness.node import running_node
+from support.samples.crowds import put_all
 
+from strongroom_node.quotas.bucket import RateLimit, RateLimitBuckets
+from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.errors import NotFound, TooManyRequests
+from strongroom_storage.view import StorageView
 
 
 @pytest.mark.parametrize("setting", ["rate_limit_exempt_paths", "absolute_rate_limit_exempt_paths"])
@@ -19,3 +28,68 @@ async def test_exempt_path_is_a_prefix_only_if_it_ends_in_a_slash_or_a_glob(sett
         ]
         assert limited == ["ab", "a/x", "b", "bx"]
         assert isinstance(await node.expect_error("read", "cubbyhole/ab", address="10.0.0.2"), NotFound)
+
+
+def create_rule(name):
+    return RateLimit(name=name, rate=1.0, path=f"secret/{name}")
+
+
+@pytest.fixture
+def stores(store):
+    """Return the stores of two processes."""
+    return [QuotaStore(store.barrier, lambda: 0.0, RateLimitBuckets()) for _ in range(2)]
+
+
+async def load_first_rule(writer, reader):
+    await writer.put(create_rule("first"))
+    assert list(reader.list_names()) == ["first"]
+
+
+async def test_recent_changes_are_loaded_without_a_scan(stores, monkeypatch):
+    writer, reader = stores
+    await load_first_rule(writer, reader)
+    monkeypatch.delattr(StorageView, "table")
+    await asyncio.gather(writer.put(create_rule("a")), writer.put(create_rule("b")), writer.delete("first"))
+    await writer.configure(msgspec.structs.replace(reader.get_config(), rate_limit_exempt_paths=()))
+    assert sorted(reader.list_names()) == ["a", "b"]
+    assert reader.get_config().rate_limit_exempt_paths == ()
+    assert reader.find_duplicate(msgspec.structs.replace(create_rule("a"), name="other")).name == "a"
+    assert reader.find_duplicate(msgspec.structs.replace(create_rule("first"), name="other")) is None
+
+
+@pytest.mark.parametrize("count", [64, 65])
+async def test_process_that_missed_many_changes_loads_them_all(stores, count):
+    writer, reader = stores
+    await load_first_rule(writer, reader)
+    await asyncio.gather(*(writer.put(create_rule(str(number))) for number in range(count)))
+    assert len(reader.list_names()) == count + 1
+
+
+async def test_unrecorded_change_is_loaded(stores, store):
+    writer, reader = stores
+    await load_first_rule(writer, reader)
+    await put_all(store.barrier.view("sys/quota/rate-limit/"), [("raw", msgspec.msgpack.encode(create_rule("raw")))])
+    await writer.put(create_rule("last"))
+    assert sorted(reader.list_names()) == ["first", "last", "raw"]
+
+
+async def test_recorded_changes_are_not_trusted_after_a_restore(stores, store):
+    writer, reader = stores
+    await load_first_rule(writer, reader)
+    view = store.barrier.view("sys/quota/rate-limit/")
+    await asyncio.gather(put_all(view, [("raw", msgspec.msgpack.encode(create_rule("raw")))]), writer.delete("first"))
+    store.barrier.on_store_replaced()
+    assert list(reader.list_names()) == ["raw"]
+
+
+async def test_changes_are_not_recorded_while_an_older_node_may_change_rules(stores, store, monkeypatch):
+    monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
+    await load_first_rule(*stores)
+    assert store.barrier.view("sys/quota/").list_page() == ["rate-limit/"]
+
+
+@pytest.fixture
+async def store():
+    store = await open_memory(FakeClock())
+    yield store
+    await store.close()

@@ -57,7 +57,7 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     storage.put("workflows/w", {})
     async with taken_over(storage, tmp_path) as node:
         store = node.core.components.quotas
-        rules = {name: (rule.path, rule.inheritable) for name, rule in store.get_rules().items()}
+        rules = {rule.name: (rule.path, rule.inheritable) for rule in map(store.get_rule, store.list_names())}
         assert rules == {"old": ("", True), "team": ("team/", True), "nested": ("team/kv/a", False)}
         assert store.get_config().rate_limit_exempt_paths == EXEMPT_PATHS
         assert (await node.request("read", "sys/config/cors")).data == {"enabled": False}
