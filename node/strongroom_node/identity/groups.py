@@ -10,6 +10,7 @@ from strongroom_node.identity.records import Alias, Group, decode_entity, decode
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 T = TypeVar("T")
 
@@ -19,6 +20,9 @@ GROUPS_MAX: Final = 4096
 These groups are read again for their members after each identity change. Stored memberships always apply, even above
 the limit, and so do the groups that an auth method reports: skipping some would drop arbitrary grants or denials.
 """
+
+_SIZE_FORMAT: Final = 4
+"""Nodes of earlier formats change memberships without updating a group's stored size."""
 
 
 class IndexReader(Protocol):
@@ -88,12 +92,19 @@ def delete(tx: Transaction, group: Group) -> None:
     if group.alias is not None:
         _delete_alias_indexes(tx, group.alias)
     tx.delete(keys.GROUP_NAME + keys.encode_name(group.name))
+    tx.delete(keys.GROUP_SIZE + group.id)
     tx.delete(keys.GROUP + group.id)
 
 
 def list_members(source: IndexReader, group_id: str) -> list[str]:
     """Return the IDs of a group's member entities."""
     return source.list_page(f"{keys.GROUP_MEMBER}{group_id}/")
+
+
+def count_members(view: StorageView, group_id: str) -> int:
+    """Return the number of a group's member entities."""
+    size = view.get(keys.GROUP_SIZE + group_id)
+    return view.count(f"{keys.GROUP_MEMBER}{group_id}/") if size is None else int(size)
 
 
 def list_children(source: IndexReader, group_id: str) -> list[str]:
@@ -128,16 +139,30 @@ def list_ancestors(source: IndexReader, group_ids: Iterable[str]) -> list[str]:
 
 def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Add an entity to a group."""
-    tx.put(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}", keys.PRESENT)
+    member_key = f"{keys.GROUP_MEMBER}{group_id}/{entity_id}"
+    if tx.get(member_key) is None:
+        _change_size(tx, group_id, 1)
+    tx.put(member_key, keys.PRESENT)
     tx.put(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)
     tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
 
 
 def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Remove an entity from a group."""
-    tx.delete(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}")
+    member_key = f"{keys.GROUP_MEMBER}{group_id}/{entity_id}"
+    if tx.get(member_key) is not None:
+        _change_size(tx, group_id, -1)
+    tx.delete(member_key)
     tx.delete(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}")
     tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
+
+
+def _change_size(tx: Transaction, group_id: str, difference: int) -> None:
+    """Update a group's stored size, before the membership itself is written."""
+    size = tx.get(keys.GROUP_SIZE + group_id)
+    if size is not None or tx.is_format_readable(_SIZE_FORMAT):
+        before = len(list_members(tx, group_id)) if size is None else int(size)
+        tx.put(keys.GROUP_SIZE + group_id, b"%d" % (before + difference))
 
 
 def remove_members_batch(tx: Transaction, group_id: str, limit: int) -> bool:

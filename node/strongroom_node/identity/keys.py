@@ -9,6 +9,7 @@ alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity
 group/id/<id>, group/name/<name>    as for entities
 group/member/<id>/<entity>          the group's member entities
+group/size/<id>                     their number in decimal, if a membership changed in storage format 4 or later
 group/child/<id>/<group>            the group's member groups
 group/parent/<id>/<group>           the group's parent groups
 group-alias/id/<id>, group-alias/name/<accessor>/<name>
@@ -28,6 +29,7 @@ ALIAS_NAME: Final = "alias/name/"
 GROUP: Final = "group/id/"
 GROUP_NAME: Final = "group/name/"
 GROUP_MEMBER: Final = "group/member/"
+GROUP_SIZE: Final = "group/size/"
 GROUP_CHILD: Final = "group/child/"
 GROUP_PARENT: Final = "group/parent/"
 GROUP_ALIAS: Final = "group-alias/id/"

@@ -74,7 +74,8 @@ async def fill_members(node, count):
     for number in range(GROUPS):
         group_id = (await node.request("update", f"identity/group/name/g{number}")).data["id"]
         await put_all(view, [(f"{keys.GROUP_MEMBER}{group_id}/{member}", keys.PRESENT) for member in ids])
-    return [("update", "identity/group/name/new", {"member_entity_ids": ids})]
+        await put_all(view, [(keys.GROUP_SIZE + group_id, b"%d" % count)])
+    return [("update", "identity/group/name/new", {"member_entity_ids": members}) for members in (ids, ids[1:])]
 
 
 async def fill_quotas(node, count):
@@ -82,6 +83,7 @@ async def fill_quotas(node, count):
     rules = [RateLimit(name=f"q{number}", rate=1e6, path=path) for number, path in enumerate(paths)]
     view = node.core.components.barrier.view("sys/quota/rate-limit/")
     await put_all(view, [(rule.name, msgspec.msgpack.encode(rule)) for rule in rules])
+    await node.request("update", "sys/quotas/config")  # starts the record of changes
     await node.request("read", "sys/quotas/config")  # a process decodes the whole table once
 
 

@@ -1,6 +1,6 @@
 """Paths of groups."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -111,7 +111,7 @@ async def _write_group(
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _parse_changes(request), engine.store.now()
     members: list[groups.MemberChange] = []
-    await _require_entities(engine, request.get("member_entity_ids", []))
+    await _require_entities(engine, request)
     with engine.store.view.transaction() as tx:
         before = find(tx)
         kind = _resolve_group_type(request, before)
@@ -135,9 +135,14 @@ async def _write_group(
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 
 
-async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> None:
-    """Reject a long member list with an unknown entity ID before any batch is stored. Each batch checks again."""
-    async for entity_id in pace(members if len(members) > _MEMBERSHIP_BATCH_SIZE else ()):
+async def _require_entities(engine: IdentityEngine, request: Request) -> None:
+    """Reject a long member list with an unknown new member before any batch is stored. Each batch checks again."""
+    member_ids, store = request.get("member_entity_ids", []), engine.store
+    if len(member_ids) <= _MEMBERSHIP_BATCH_SIZE:
+        return
+    group = store.get_group(request.get("id", "")) or store.get_group_by_name(request.get("name", ""))
+    current_ids = frozenset(() if group is None else groups.list_members(store.view, group.id))
+    async for entity_id in pace([entity_id for entity_id in member_ids if entity_id not in current_ids]):
         if not groups.has_entity((engine.store.view, *engine.store.ancestors), entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
@@ -212,7 +217,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     for group_id in ids:
         group = engine.store.get_group(group_id)
         if group is not None:
-            members = view.count(f"{keys.GROUP_MEMBER}{group_id}/")
+            members = groups.count_members(view, group_id)
             parents = view.count(f"{keys.GROUP_PARENT}{group_id}/")
             details: dict[str, Any] = {"name": group.name, "num_member_entities": members, "num_parent_groups": parents}
             if group.alias is not None:
