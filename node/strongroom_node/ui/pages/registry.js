@@ -17,7 +17,7 @@ export const SYSTEM_TOOLS =
 	/^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
 export const PAGES = [
-	{ id: "home", path: "", menu: { group: "", title: "Home", icon: "home" }, load: () => import("./home.js") },
+	{ id: "home", path: "", menu: { group: "", title: "Home", icon: "home" }, load: () => import("./home/index.js") },
 	{
 		id: "engines",
 		path: "sys/mounts/",
@@ -49,7 +49,7 @@ export const PAGES = [
 		matches: (path) => `${path}/`.startsWith("sys/policies/acl/"),
 		menu: { group: "Access", title: "Policies", icon: "shield" },
 		needs: ["sys/policies/acl/", "list"],
-		load: () => import("./policies.js"),
+		load: () => import("./policies/index.js"),
 		examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
 	},
 	{

@@ -1,16 +1,16 @@
 // ACL policies: the list, one policy, and its editor, which shows a diff before saving.
 
-import { loadCapabilities, read, remove, write } from "../api.js";
-import { Button, Field, focus, Notice } from "../components/basics.js";
-import { confirmAction } from "../components/dialog.js";
-import { TextDiff } from "../components/diff.js";
-import { openNameList } from "../components/name_list.js";
-import { Empty, Page, WhyDenied } from "../components/page.js";
-import { announce, copyText } from "../components/status.js";
-import { h } from "../render.js";
-import { link, navigate } from "../router.js";
-import { offerRevert, requireUnchanged } from "../undo.js";
-import { isAvailable } from "./registry.js";
+import { loadCapabilities, read, remove, write } from "../../api.js";
+import { Button, Field, focus, Notice } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
+import { TextDiff } from "../../components/diff.js";
+import { openNameList } from "../../components/name_list.js";
+import { Empty, Page, WhyDenied } from "../../components/page.js";
+import { announce, copyText } from "../../components/status.js";
+import { h } from "../../render.js";
+import { link, navigate } from "../../router.js";
+import { offerRevert, requireUnchanged } from "../../undo.js";
+import { isAvailable } from "../registry.js";
 
 const BASE = "sys/policies/acl/";
 const EXAMPLE = 'path "secret/data/team/*" {\n  capabilities = ["read"]\n}\n';

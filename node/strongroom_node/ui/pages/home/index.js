@@ -1,12 +1,12 @@
 // The home page: all mounts that the token can use.
 
-import { loadCapabilities } from "../api.js";
-import { catalog } from "../catalog.js";
-import { Badge, Button, Icon } from "../components/basics.js";
-import { Page, Section } from "../components/page.js";
-import { h } from "../render.js";
-import { link } from "../router.js";
-import { formatType } from "./mount_header.js";
+import { loadCapabilities } from "../../api.js";
+import { catalog } from "../../catalog.js";
+import { Badge, Button, Icon } from "../../components/basics.js";
+import { Page, Section } from "../../components/page.js";
+import { h } from "../../render.js";
+import { link } from "../../router.js";
+import { formatType } from "../mount_header.js";
 
 const FILTER_FROM = 12;
 
