@@ -200,7 +200,7 @@ def build_configuration_page() -> Iterator[str]:
         yield "Accepted without effect." if kind is listener.ListenerProfiling else format_settings(kind)
     yield from build_storage_sections()
     yield "## `seal`"
-    yield "Each [seal](seals/README.md) has a page with its settings and environment variables."
+    yield "Each [seal](seals.md) has a page with its settings and environment variables."
     yield "## `audit`"
     yield "See [audit logging](../operations/audit-logging.md#declare-devices-in-the-configuration)."
     yield "## `initialize`"
@@ -226,10 +226,10 @@ def build_storage_sections() -> Iterator[str]:
     yield "See [adding nodes](../operations/nodes.md). `VAULT_RAFT_RETRY_JOIN` takes a JSON list of these blocks."
     yield format_settings(storage.RetryJoin)
     yield '## `storage "postgresql"`'
-    yield "[PostgreSQL storage](../operations/postgresql-storage.md) gives the defaults; some settings have no effect."
+    yield "[PostgreSQL storage](../operations/database-storage.md) gives the defaults; some settings have no effect."
     yield format_readers(storage._PARAMETERS["postgresql"])
     yield '## `storage "mysql"`'
-    yield "[MySQL storage](../operations/mysql-storage.md) gives the defaults; some settings have no effect."
+    yield "[MySQL storage](../operations/database-storage.md#mysql) gives the defaults; some settings have no effect."
     yield format_readers(storage._PARAMETERS["mysql"])
     yield '`ha_storage "consul"` needs one of these two. It accepts the settings of `service_registration "consul"`.'
     yield '## `storage "file"` and `storage "inmem"`'

@@ -190,7 +190,7 @@ _PLUGIN = CommandGroup(
 )
 _POLICY = CommandGroup(
     "Interact with policies",
-    "Reads, writes, lists and formats ACL policies.",
+    "Manages ACL policies, tests them, and explains who has access and why.",
     {
         "delete": _create_leaf("policy:DELETE", "Deletes a policy by name"),
         "explain": _create_leaf("policy_explain:EXPLAIN", "Explains why a request is allowed or denied"),

@@ -99,11 +99,10 @@ def wait_for_audit(cluster, tool_path, path_part, count):
     return entries
 
 
-@pytest.mark.parametrize("page", ["move-secrets", "undo-changes", "restore-mounts"])
-def test_the_manual_runs_as_printed(cluster, tmp_path, page):
+def test_the_manual_runs_as_printed(cluster, tmp_path):
     path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
     environment = {"PATH": path, "VAULT_ADDR": cluster.standbys()[0].address, "VAULT_TOKEN": cluster.token}
-    run_steps(read_steps(PROJECT / "docs" / "operations" / f"{page}.md"), tmp_path, environment)
+    run_steps(read_steps(PROJECT / "docs" / "operations" / "secret-tools.md"), tmp_path, environment)
 
 
 def test_a_move_is_audited_for_each_secret_and_a_denial_names_its_path(cluster, strongroom):
