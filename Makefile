@@ -14,6 +14,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 RUNS := $(VENV)/.runs
 READY := $(VENV)/.ready
+UV := .cache/uv/bin/uv
 SHARED ?= ../shared
 TESTS ?= tests
 ARGS ?=
@@ -22,6 +23,7 @@ W ?=
 AREA ?=
 KIND ?= raft
 B ?=
+VERSION =
 
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 
@@ -60,14 +62,16 @@ $(READY): $(RUNS) requirements/dev.lock
 .PHONY: install
 install: $(READY) ## Create the environment in .venv (other targets do this when needed)
 
+$(UV):
+	@$(PYTHON) -m venv .cache/uv && .cache/uv/bin/pip install --quiet 'uv>=0.13.8'
+
 .PHONY: lock
-lock: $(READY) ## Regenerate uv.lock and requirements/ from pyproject.toml
-	@test -x .cache/uv/bin/uv || { $(PYTHON) -m venv .cache/uv && .cache/uv/bin/pip install --quiet 'uv>=0.13.8'; }
-	.cache/uv/bin/uv lock --quiet $(ARGS)
-	.cache/uv/bin/uv export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
-	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
-	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
-	.cache/uv/bin/uv export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
+lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
+	$(UV) lock --quiet $(ARGS)
+	$(UV) export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
+	$(UV) export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
+	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
+	$(UV) export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
 
@@ -145,8 +149,8 @@ promises: $(READY) ## Check the interfaces and stored data of earlier releases (
 	@$(BIN)/python tests/compat/promises.py "$(SHARED)/promises"
 
 .PHONY: release
-release: $(READY) ## Record the snapshot, data directory and interfaces of the current commit in tests/vectors/releases
-	@$(BIN)/python tests/vectors/make_release.py HEAD
+release: $(READY) $(UV) ## Build the wheels, an SBOM and checksums in dist; VERSION=x.y.z declares and records a new release
+	@$(BIN)/python build_release.py --uv $(UV) $(VERSION)
 
 # --- Faults and simulations
 

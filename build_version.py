@@ -1,6 +1,7 @@
 """The version of a build, which hatchling computes when it builds the server or the client.
 
-Only the branch `main` is published, so the version cannot come from a tag. It is `SERIES.TIME+gCOMMIT`, where TIME is
+Only the branch `main` is published, so the version cannot come from a tag. A build has the version `RELEASE` if its
+source is that of the release, even without a repository. Any other build is `RELEASE.postTIME+gCOMMIT`, where TIME is
 the commit's time in UTC: a later commit has a higher version, even in a shallow clone. If the source differs from the
 commit, or there is no repository, the part after `+` is a hash of the source instead.
 """
@@ -10,19 +11,25 @@ import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
-SERIES = "0.2"
+# `make release VERSION=...` writes these two lines.
+RELEASE = "0.3.0"
+RELEASE_SOURCE_SHA256 = ""
+
 SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
 
 
 def compute_version(project: Path) -> str:
     """Return the version of the source tree at `project`."""
+    source_hash = hash_source(project)
+    if source_hash == RELEASE_SOURCE_SHA256:
+        return RELEASE
     head = _run_git(project, "log", "-1", "--abbrev=8", "--format=%ct %h")
     if not head:
-        return f"{SERIES}.0+src{_hash_source(project)}"
+        return f"{RELEASE}.post0+src{source_hash[:8]}"
     seconds, commit = head.split()[-2:]
     is_modified = _run_git(project, "status", "--porcelain", "--", *SOURCE_DIRECTORIES)
-    local = f"src{_hash_source(project)}" if is_modified else f"g{commit}"
-    return f"{SERIES}.{datetime.fromtimestamp(int(seconds), UTC):%Y%m%d%H%M%S}+{local}"
+    local = f"src{source_hash[:8]}" if is_modified else f"g{commit}"
+    return f"{RELEASE}.post{datetime.fromtimestamp(int(seconds), UTC):%Y%m%d%H%M%S}+{local}"
 
 
 def _run_git(project: Path, *arguments: str) -> str:
@@ -35,13 +42,14 @@ def _run_git(project: Path, *arguments: str) -> str:
         return ""
 
 
-def _hash_source(project: Path) -> str:
+def hash_source(project: Path) -> str:
+    """Return the SHA-256 hash of the names and contents of the packages' files."""
     digest = hashlib.sha256()
     for directory in SOURCE_DIRECTORIES:
         for path in sorted((project / directory).glob("strongroom_*/**/*")):
             if path.is_file() and path.suffix != ".pyc":
                 digest.update(path.relative_to(project).as_posix().encode() + b"\0" + path.read_bytes() + b"\0")
-    return digest.hexdigest()[:8]
+    return digest.hexdigest()
 
 
 VERSION = compute_version(Path(__file__).resolve().parent)

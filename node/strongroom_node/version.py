@@ -11,7 +11,7 @@ generating a root token, which would break existing programs.
 
 
 def read_build_version() -> str:
-    """Return the installed package's version, such as `0.2.20270102030405+g1a2b3c4d`; see `build_version.py`."""
+    """Return the installed package's version, such as `0.4.0`; see `build_version.py`."""
     from importlib.metadata import PackageNotFoundError, version  # noqa: PLC0415 -- too slow for every CLI command
 
     try:

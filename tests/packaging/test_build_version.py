@@ -6,7 +6,8 @@ import subprocess
 import pytest
 from packaging.version import Version
 
-from build_version import compute_version
+import build_version
+from build_version import RELEASE, compute_version
 
 pytestmark = pytest.mark.integration
 
@@ -30,10 +31,19 @@ def commit(project, date):
 def test_a_later_commit_has_a_higher_version(tmp_path, source):
     first_commit = commit(tmp_path, "2027-01-02T04:04:05+01:00")
     first = compute_version(tmp_path)
-    assert first == f"0.2.20270102030405+g{first_commit}"
+    assert first == f"{RELEASE}.post20270102030405+g{first_commit}"
     source.write_text("second")
     commit(tmp_path, "2027-01-02T03:04:06Z")
-    assert Version("0.1.0") < Version(first) < Version(compute_version(tmp_path))
+    assert Version("0.2.20261227000000") < Version(RELEASE) < Version(first) < Version(compute_version(tmp_path))
+
+
+def test_only_the_source_of_the_release_has_its_version(tmp_path, source, monkeypatch):
+    monkeypatch.setattr(build_version, "RELEASE_SOURCE_SHA256", build_version.hash_source(tmp_path))
+    assert compute_version(tmp_path) == RELEASE
+    commit(tmp_path, "2027-01-02T03:04:05Z")
+    assert compute_version(tmp_path) == RELEASE
+    source.write_text("second")
+    assert Version(compute_version(tmp_path)) > Version(RELEASE)
 
 
 def test_modified_source_has_its_own_version(tmp_path, source):

@@ -1,6 +1,6 @@
-"""Record a release for `tests/compat/test_releases.py`: `python tests/vectors/make_release.py COMMIT`.
+"""Record a release for `tests/compat/test_releases.py`: `python tests/vectors/make_release.py VERSION COMMIT`.
 
-The commit's own code runs as a Raft node, from the repository's history. `releases/COMMIT/` receives its data
+The commit's own code runs as a Raft node, from the repository's history. `releases/VERSION/` receives its data
 directory, a snapshot, its responses to reads, and its interfaces. The keys and tokens open only this data.
 """
 
@@ -141,15 +141,13 @@ def record(commit, work, output):
         archive.add(work / "server/data", "data", filter=remove_owner)
 
 
-def main(revision):
-    full_commit = subprocess.check_output(["git", "rev-parse", "--verify", revision], cwd=released.PROJECT, text=True)
-    commit = full_commit[:7]
-    output = Path(__file__).with_name("releases") / commit
+def main(version, revision):
+    output = Path(__file__).with_name("releases") / version
     if output.exists():
         raise SystemExit(f"{output} exists, and a release is recorded only once")
     with tempfile.TemporaryDirectory() as work, create_offline_environment() as offline:
         os.environ.update(offline)
-        record(commit, Path(work), output)
+        record(revision, Path(work), output)
     print(f"recorded {output}")
 
 

@@ -249,7 +249,7 @@ def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("release", "secret_count", "namespace_count"), [("3d9ad31", 2, 1), ("7ce299e", 2, 1), ("64e7ff1", 3, 3)]
+    ("release", "secret_count", "namespace_count"), [("0.1.0", 2, 1), ("0.2.0", 2, 1), ("0.3.0", 3, 3)]
 )
 def test_snapshot_of_an_earlier_release_with_every_engine_boots_without_a_connection(
     verify, release, secret_count, namespace_count

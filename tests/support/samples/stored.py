@@ -167,6 +167,10 @@ TENANT_WRITES = {
     "shop/sys/auth/approle": {"type": "approle"},
     "shop/auth/approle/role/web": TOKEN,
 }
+APPROVAL_POLICY = """path "secret/data/prod/*" {
+  capabilities  = ["read"]
+  control_group = { factor "ops" { identity { group_names = ["ops"] approvals = 1 } } }
+}"""
 UNREACHABLE = "127.0.0.1:9"  # never contacted: no connection is verified, and no credential is requested
 ACCOUNT = {"username": "u", "password": "p", "verify_connection": False}
 LATER_WRITES = (
@@ -198,9 +202,24 @@ LATER_WRITES = (
         "rabbitmq/config/connection": {"connection_uri": f"http://{UNREACHABLE}", **ACCOUNT},
         "rabbitmq/roles/app": {"tags": "management"},
     },
-    *({f"sys/mounts/{name}": {"type": name}} for name in ("azure", "consul", "gcp", "kubernetes", "ldap")),
+    *({f"sys/mounts/{name}": {"type": name}} for name in ("azure", "consul", "gcp", "kubernetes", "ldap", "nomad")),
     *({f"sys/auth/{name}": {"type": name}} for name in ("azure", "gcp", "okta")),
     TENANT_WRITES,
+    {"transit/keys/mldsa": {"type": "mldsa-65"}},
+    {
+        "sys/config/control-group": {"max_ttl": "2h"},
+        "sys/policies/acl/approved": {"policy": APPROVAL_POLICY},
+    },
+    {
+        "sys/external-keys/configs/remote": {
+            "plugin": "transit",
+            "address": f"https://{UNREACHABLE}",
+            "token": "t",
+            "verify": False,
+        },
+        "sys/external-keys/configs/remote/keys/k": {"name": "k", "version": 1, "verify": False},
+    },
+    {"sys/events/webhooks/chat": {"url": f"http://{UNREACHABLE}", "event_types": ["control-group/*"]}},
 )
 """Groups of writes for features that the first release lacks. A release has a feature if it accepts the first write."""
 

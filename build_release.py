@@ -1,0 +1,91 @@
+"""Build a release's wheels, SBOM and checksums in `dist/`. `make release` runs this script.
+
+With a version, first declare the current commit to be that release, and record its data for the upgrade tests.
+"""
+
+import argparse
+import hashlib
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import build_version
+
+PROJECT = Path(__file__).resolve().parent
+DIST = PROJECT / "dist"
+
+
+def run(*command: str | Path) -> str:
+    """Run a command in the project and return its output. Exit if it fails."""
+    result = subprocess.run(command, cwd=PROJECT, stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603
+    if result.returncode:
+        raise SystemExit(f"{result.stdout}failed: {' '.join(map(str, command))}")
+    return result.stdout
+
+
+def find_obstacle(project: Path, version: str) -> str:
+    """Return why the tree cannot become a release with this version, or ""."""
+    if not re.fullmatch(r"\d+\.\d+\.\d+", version):
+        return f'"{version}" is not a version such as 1.2.3'
+    if (project / "tests/vectors/releases" / version).exists():
+        return f"{version} is already released; `make release` without VERSION builds its files again"
+    if any(path.name != "README.md" for path in (project / "changelog.d").iterdir()):
+        return "changelog.d has fragments: build the changelog first, as changelog.d/README.md describes"
+    if not re.search(rf"^## {re.escape(version)}\b", (project / "CHANGELOG.md").read_text(), re.MULTILINE):
+        return f"CHANGELOG.md has no section for {version}"
+    return ""
+
+
+def declare_release(version: str) -> None:
+    """Record the data of the current commit, and write the version and its source hash to `build_version.py`."""
+    if run("git", "status", "--porcelain"):
+        raise SystemExit("a release is built from a commit: commit or discard your changes first")
+    if obstacle := find_obstacle(PROJECT, version):
+        raise SystemExit(obstacle)
+    print(run(sys.executable, "tests/vectors/make_release.py", version, "HEAD"), end="")
+    path = Path(build_version.__file__)
+    text = path.read_text()
+    for name, value in (("RELEASE", version), ("RELEASE_SOURCE_SHA256", build_version.hash_source(PROJECT))):
+        text = re.sub(rf"^{name} = .*$", f'{name} = "{value}"', text, flags=re.MULTILINE)
+    path.write_text(text)
+
+
+def write_sbom(uv: str, version: str) -> None:
+    """Write the locked runtime dependencies, with those of all extras, in CycloneDX format."""
+    options = ("--frozen", "--no-default-groups", "--all-extras", "--preview-features=sbom-export")
+    sbom = json.loads(run(uv, "export", *options, "--format=cyclonedx1.5"))
+    sbom["metadata"]["component"] |= {"type": "application", "version": version}  # uv does not compute the version
+    (DIST / f"strongroom-{version}.cdx.json").write_text(json.dumps(sbom, indent=2) + "\n")
+
+
+def write_checksums(directory: Path) -> None:
+    """Write the checksums of a directory's files, for `sha256sum --check`."""
+    lines = [f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in sorted(directory.iterdir())]
+    (directory / "SHA256SUMS").write_text("".join(lines))
+
+
+def main() -> None:
+    """Declare a release if a version is given, and build the files of the current release."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--uv", required=True, help="the uv program")
+    parser.add_argument("version", nargs="?", help="the version of a new release")
+    options = parser.parse_args()
+    if options.version:
+        declare_release(options.version)
+    elif build_version.VERSION != build_version.RELEASE:
+        raise SystemExit(f"the source has changed since {build_version.RELEASE}: run `make release VERSION=x.y.z`")
+    shutil.rmtree(DIST, ignore_errors=True)
+    for project in (PROJECT, PROJECT / "client"):
+        run(sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", DIST, project)
+    write_sbom(options.uv, options.version or build_version.RELEASE)
+    write_checksums(DIST)
+    print(*sorted(path.relative_to(PROJECT) for path in DIST.iterdir()), sep="\n")
+    if options.version:
+        print(f"Commit build_version.py and tests/vectors/releases/{options.version}, and tag v{options.version}.")
+
+
+if __name__ == "__main__":
+    main()
