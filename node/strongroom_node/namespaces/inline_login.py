@@ -86,7 +86,7 @@ def _parse_parameters(values: list[str]) -> dict[str, Any]:
             parameter = _decode_parameter(encoded)
         except (Base64Invalid, ValueError, msgspec.MsgspecError, RecursionError):
             raise BadRequest(
-                f'{inline_auth.PARAMETER_PREFIX}* must be {{"key": NAME, "value": VALUE}} in base64url'
+                f'{inline_auth.PARAMETER_PREFIX}* must be {{"key": NAME, "value": VALUE}} in base64url without padding'
             ) from None
         if not isinstance(parameter.value, str) and encoded.count(b"[") + encoded.count(b"{") > BRACKETS_MAX:
             raise BadRequest(f"an inline authentication parameter has more than {BRACKETS_MAX} lists and objects")

@@ -77,6 +77,12 @@ def test_invalid_or_unencrypted_url_is_rejected(url):
         webhooks.validate_url(url)
 
 
+@pytest.mark.parametrize("url", ["https://a.invalid/x\n", "https://a.invalid/x\r\n", "https://a.invalid/ x"])
+def test_error_names_the_whitespace_in_a_url(url):
+    with pytest.raises(BadRequest, match="final newline"):
+        webhooks.validate_url(url)
+
+
 async def test_webhooks_are_limited(hook, monkeypatch):
     monkeypatch.setattr(webhooks, "WEBHOOKS_MAX", 1)
     await hook.create()

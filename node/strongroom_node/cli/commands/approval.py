@@ -19,7 +19,7 @@ def _list_requests(context: Context) -> int:
     if context.format != "table":
         return print_value(context, requests)
     if not requests:
-        context.streams.print_stderr("No requests are pending.")
+        context.streams.print_stderr("No pending request is yours, or one that this token may approve.")
         return OK
     columns = ("Accessor", "Requester", "Request", "Status", "Reason")
     summaries = [_summarize_request(request) for request in requests]

@@ -130,7 +130,9 @@ def _subscribe(context: Context) -> int:
 SUBSCRIBE: Final = Command(
     "[options] TYPE",
     "Prints the events of a type, in which * matches any characters, as one line of JSON each, until interrupted.\n"
-    "After a disconnect it resumes without missing or repeating an event, or else fails.",
+    "After a disconnect it resumes without missing or repeating an event, or else fails.\n"
+    "It prints only the events on whose paths the token has list and subscribe, with their type in\n"
+    "subscribe_event_types.",
     _subscribe,
     arguments_min=1,
     arguments_max=1,

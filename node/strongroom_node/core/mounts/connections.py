@@ -64,7 +64,7 @@ class ExternalSystem:
             return
         now = self._now()
         if not self._reachability.is_probe_due(now):
-            seconds = self._reachability.probe_at - now
+            seconds = max(1.0, self._reachability.probe_at - now)
             self._count_rejection()
             raise SystemUnreachable(
                 f"{self._display_name} is unreachable ({self.error}), next retry in {seconds:.0f} s"

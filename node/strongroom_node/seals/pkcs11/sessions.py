@@ -36,6 +36,7 @@ DECRYPTION_ERRORS: Final = (
 )
 _PIN_ERRORS: Final = (pkcs11.PinExpired, pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange, pkcs11.PinLocked)
 
+_retained_ids: Final[set[int]] = set()
 _libraries: Final[dict[str, tuple[str, threading.Lock]]] = {}
 """The first spelling of each library's path, and the lock that serializes its calls, by real path.
 
@@ -97,9 +98,8 @@ class TokenSessions:
             ) from None
         except PKCS11Error as error:
             if library is not None:
-                _finalize_library(
-                    library, path
-                )  # many libraries reconnect and find new tokens only when they are initialized
+                # Many libraries reconnect and find new tokens only when they are initialized.
+                _finalize_library(library, path)
             raise SealUnavailable(f"the HSM is unavailable: {get_error_name(error)}") from None
         finally:
             lock.release()
@@ -132,8 +132,10 @@ def _load_library(path: str) -> Any:
         library = pkcs11.lib(path)
     except PKCS11Error as error:
         raise SealUnavailable(f"lib cannot be loaded or initialized: {get_error_name(error)}") from None
-    # Never release the object: its destructor calls into the library, which would block the exit if the HSM hangs.
-    ctypes.pythonapi.Py_IncRef(ctypes.py_object(library))
+    if id(library) not in _retained_ids:
+        # Never release the object: its destructor calls into the library, which would block the exit if the HSM hangs.
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(library))
+        _retained_ids.add(id(library))
     return library
 
 

@@ -45,10 +45,12 @@ _SHOWN_FIELDS: Final = ("event_types", "namespaces", "filter", "format", "ca_cer
 
 def validate_url(url: str) -> None:
     """Raise BadRequest, without quoting the URL, unless it is HTTPS, or HTTP to this machine."""
+    if not url.isprintable() or " " in url:
+        raise BadRequest("url has a space or a control character, such as the final newline of a file")
     try:
         components = urlsplit(url)
         host = components.hostname or ""
-        is_valid = bool(host) and components.port != 0 and url.isprintable() and " " not in url
+        is_valid = bool(host) and components.port != 0
         if components.scheme != "https":
             is_valid &= components.scheme == "http" and (host == "localhost" or ip_address(host).is_loopback)
     except ValueError:
