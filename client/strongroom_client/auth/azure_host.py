@@ -113,7 +113,7 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
         from azure import identity  # noqa: PLC0415  -- an extra
         from azure.core import exceptions  # noqa: PLC0415
     except ImportError:
-        message = f"{source} is set, and using it needs azure-identity: pip install 'strongroom[azure]'"
+        message = f"{source} is set, and using it needs azure-identity: install Strongroom with its extra azure"
         raise CredentialsUnavailable(message) from None
     options: dict[str, Any] = {"connection_timeout": TIMEOUT_SECONDS, "read_timeout": TIMEOUT_SECONDS, "retry_total": 1}
     login_options = options | ({"authority": authority} if authority else {})

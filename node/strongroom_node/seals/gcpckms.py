@@ -154,7 +154,7 @@ def _load_credentials(stanza: SealStanza) -> ServiceAccountKey | None:
     source = stanza.resolve_string("credentials")
     if not source:
         if find_spec("google") is None or find_spec("google.auth") is None:
-            raise stanza.build_error("set credentials, or install google-auth with pip install 'strongroom[gcp]'")
+            raise stanza.build_error("set credentials, or install Strongroom with its extra gcp, for google-auth")
         return None
     try:
         if not source.lstrip("\ufeff \t\r\n").startswith("{"):

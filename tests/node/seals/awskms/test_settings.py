@@ -58,9 +58,7 @@ def test_account_is_parsed_from_a_key_arn(key, account):
 
 def test_missing_sdk_error_says_how_to_install_it(monkeypatch):
     monkeypatch.setattr(awskms, "find_spec", lambda _name: None)
-    with pytest.raises(
-        SealConfigInvalid, match=r"the AWS SDK is missing: install it with pip install 'strongroom\[awskms\]'"
-    ):
+    with pytest.raises(SealConfigInvalid, match=r"the AWS SDK is missing: install Strongroom with its extra awskms"):
         awskms.create_seal({"kms_key_id": "k"})
     assert importlib.util.find_spec(awskms.SDK) is not None
 

@@ -98,7 +98,7 @@ async def test_a_pod_uses_its_workload_identity(azure, monkeypatch, tmp_path):
     with pytest.raises(SystemUnreachable):
         await find_groups(connect())
     monkeypatch.setitem(sys.modules, "azure", None)
-    with pytest.raises(SystemRejected, match=r"pip install 'strongroom\[azure\]'"):
+    with pytest.raises(SystemRejected, match="install Strongroom with its extra azure"):
         await find_groups(connect())
 
 
