@@ -16,6 +16,10 @@ import { link } from "../router.js";
 export const SYSTEM_TOOLS =
 	/^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
+/** Claim the paths that match `pattern` within the mounts of a type. */
+const matchInMounts = (type, pattern) => (path, mount) =>
+	mount?.type === type && pattern.test(path.slice(mount.path.length));
+
 export const PAGES = [
 	{ id: "home", path: "", menu: { group: "", title: "Home", icon: "home" }, load: () => import("./home/index.js") },
 	{
@@ -151,10 +155,16 @@ export const PAGES = [
 		],
 	},
 	{
+		id: "pki",
+		matches: matchInMounts("pki", /^(|(issuers|roles)\/?|issue\/[^/]+|cert\/[\da-fA-F:-]{4,})$/),
+		load: () => import("./pki/index.js"),
+		examples: ["pki/", "pki/issuers/"],
+	},
+	{
 		id: "generic",
 		matches: (_, mount) => mount && mount.type !== "system",
 		load: () => import("./generic/index.js"),
-		examples: ["pki/", "pki/roles/", "pki/issue/web", "transit/keys/orders", "auth/userpass/users/alice?view=edit"],
+		examples: ["pki/?view=all", "pki/roles/web", "transit/keys/orders?view=all", "auth/userpass/users/alice?view=edit"],
 	},
 ];
 

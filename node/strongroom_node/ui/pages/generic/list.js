@@ -158,6 +158,6 @@ export async function openList(page) {
 		empty: () => EmptyList(page, title, Actions(""), createPath),
 	});
 	const requests = () => [{ label: "List", method: "LIST", path, sudo: endpoint.needsSudo }];
-	return () =>
-		Page({ title, crumbs: buildCrumbs({ ...page, path: `${path}/` }), requests, actions: Actions("primary") }, names());
+	const header = page.header ?? { title, crumbs: buildCrumbs({ ...page, path: `${path}/` }) };
+	return () => Page({ ...header, requests, actions: [header.actions, Actions("primary")] }, names());
 }
