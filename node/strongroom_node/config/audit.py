@@ -8,17 +8,22 @@ from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices import file, registry
 from strongroom_node.audit.table import DEVICES_MAX, PATH_CHARACTERS_MAX
 from strongroom_node.config import values
-from strongroom_node.config.decode import Readers, decode_block, iter_stanzas
+from strongroom_node.config.decode import Parameter, Readers, build_readers, decode_block, iter_stanzas
 from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 from strongroom_node.sdk.errors import BadRequest
 
-READERS: Final[Readers] = {
-    "type": ("type", values.read_string),
-    "path": ("path", values.read_string),
-    "description": ("description", values.read_string),
-    "local": ("local", values.read_boolean),
+_PARAMETERS: Final = {
+    "type": Parameter(values.read_string, "The device's type, usually written as the block's first label."),
+    "path": Parameter(
+        values.read_string, "The device's name in `sys/audit`, usually written as the block's second label."
+    ),
+    "description": Parameter(values.read_string, "A text that `audit list` shows."),
+    "local": Parameter(
+        values.read_boolean, "Reported by `sys/audit` as in Vault. The device is replicated either way."
+    ),
 }
+READERS: Final[Readers] = build_readers(_PARAMETERS)
 
 
 def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclaration:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import field, fields
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
@@ -15,6 +15,16 @@ _ALIASES: Final = "aliases"
 _SECRET: Final = "secret"
 
 
+class Parameter(NamedTuple):
+    """A setting of a block that is decoded into a mapping, which holds only the settings that were written.
+
+    The configuration reference shows `description`, or lists the setting as without effect if that is None.
+    """
+
+    read: Callable[[str, Value], Any]
+    description: str | None
+
+
 def setting(
     read: Callable[[str, Value], Any],
     default: Any,
@@ -22,7 +32,10 @@ def setting(
     aliases: tuple[str, ...] = (),
     is_secret: bool = False,
 ) -> Any:
-    """Declare a field of a configuration dataclass. A secret field is hidden from `repr` and sanitized output."""
+    """Declare a field of a configuration dataclass. A secret field is hidden from `repr` and sanitized output.
+
+    The field's docstring is its description in the configuration reference.
+    """
     metadata = {_READ: read, _ALIASES: aliases, _SECRET: is_secret}
     if isinstance(default, (dict, list)):
         value_type = type(default)
@@ -39,6 +52,11 @@ def collect_readers(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Valu
             for name in (declaration.name, *declaration.metadata[_ALIASES]):
                 readers[name] = (declaration.name, read)
     return readers
+
+
+def build_readers(parameters: Mapping[str, Parameter]) -> Readers:
+    """Return the readers of a block whose settings keep their names."""
+    return {name: (name, parameter.read) for name, parameter in parameters.items()}
 
 
 def list_secret_fields(kind: type[Any]) -> frozenset[str]:

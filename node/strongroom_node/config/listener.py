@@ -25,9 +25,13 @@ class ListenerTelemetry:
     """`telemetry { }` in a listener."""
 
     unauthenticated_metrics_access: bool = setting(values.read_boolean, default=False)
+    """Serve `sys/metrics` without a token."""
     disallow_metrics: bool = setting(values.read_boolean, default=False)
+    """Respond to `sys/metrics` with 404."""
     metrics_only: bool = setting(values.read_boolean, default=False)
+    """Serve only the metrics."""
     metrics_path: str = setting(values.read_string, "")
+    """The URL path of the metrics, instead of `/v1/sys/metrics`. It needs `metrics_only`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,7 @@ class ListenerInFlight:
     """`inflight_requests_logging { }` in a listener."""
 
     unauthenticated_in_flight_requests_access: bool = setting(values.read_boolean, default=False)
+    """Serve `sys/in-flight-req` without a token."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,37 +54,58 @@ class ListenerConfig:
     """One listener. Durations are seconds."""
 
     type: str = setting(values.read_string, "tcp")
+    """`tcp` or `unix`, usually written as the block's label. A Unix socket never uses TLS."""
     address: str = setting(values.read_string, "")
+    """The host and port to bind, or the path of the socket."""
     cluster_address: str = setting(values.read_string, "")
+    """The host and port to bind for other nodes; by default the port after `address`. Only the first `tcp` listener's
+    is used."""
     purpose: str = setting(values.read_string, "")
     role: str = setting(values.read_string, "default")
+    """`default`, or `metrics_only` to serve only the metrics."""
     chroot_namespace: str = setting(values.read_string, "")
     """Put before each request's namespace, so that clients reach only this namespace and its descendants."""
     require_request_header: bool = setting(values.read_boolean, default=False)
+    """Respond with 412 to API requests without `X-Vault-Request: true`, to prevent request forgery."""
 
     max_request_size: int = setting(values.read_size, REQUEST_BYTES_MAX)
+    """A larger body gets 413. 0 selects the default, and a negative value means no limit."""
     max_request_json_memory: int = setting(values.read_size, 0)
     max_request_json_strings: int = setting(values.read_integer, 0)
-    """0 selects the listener's default limits, which accept whatever Vault accepts; a negative value means no limit."""
+    """The most strings in a JSON body. 0 selects 250,000, and a negative value means no limit."""
     max_request_duration: float = setting(values.read_duration, 0.0)
-    """0 selects the server's `default_max_request_duration`."""
+    """The time limit of a request; 0 selects the server's `default_max_request_duration`."""
     http_read_timeout: float = setting(values.read_duration, 30.0)
+    """The time in which a request's body must arrive."""
     http_read_header_timeout: float = setting(values.read_duration, 10.0)
+    """The time in which a request's headers must arrive."""
     http_write_timeout: float = setting(values.read_duration, 0.0)
+    """Close a connection whose client stalls a response for this long; 0 selects 60 seconds."""
     http_idle_timeout: float = setting(values.read_duration, 300.0)
+    """Close a connection that has had no request for this long."""
 
     tls_disable: bool = setting(values.read_boolean, default=False)
+    """Serve plain HTTP, so that tokens and secrets travel unencrypted."""
     tls_cert_file: str = setting(values.read_string, "")
+    """The PEM file of the certificate, followed by its chain. SIGHUP reloads it."""
     tls_key_file: str = setting(values.read_string, "")
+    """The PEM file of the certificate's private key. SIGHUP reloads it."""
     tls_min_version: str = setting(values.read_string, "tls12")
+    """The oldest TLS version to accept: `tls10`, `tls11`, `tls12` or `tls13`. The first two cause a warning."""
     tls_max_version: str = setting(values.read_string, "tls13")
+    """The newest TLS version to accept: `tls10`, `tls11`, `tls12` or `tls13`."""
     tls_cipher_suites: tuple[str, ...] = setting(values.read_strings, ())
+    """The cipher suites up to TLS 1.2, by IANA name, such as `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384`."""
     tls_prefer_server_cipher_suites: bool = setting(values.read_boolean, default=False)
     tls_require_and_verify_client_cert: bool = setting(values.read_boolean, default=False)
+    """Reject clients without a trusted certificate."""
     tls_client_ca_file: str = setting(values.read_string, "")
+    """The PEM file of the CAs that client certificates are verified with."""
     tls_disable_client_certs: bool = setting(values.read_boolean, default=False)
+    """Do not request client certificates. The `cert` auth method then cannot be used on this listener."""
     tls_pki_path: str = setting(values.read_string, "")
-    """Path in this cluster that signs the listener's certificate, such as `pki/sign/node`. Replaces the two files."""
+    """A path in this cluster that signs the listener's certificate, such as `pki/sign/node`. It replaces
+    `tls_cert_file` and `tls_key_file`."""
     tls_pki_names: tuple[str, ...] = setting(values.read_strings, ())
     """Host names and IP addresses for the certificate signed at `tls_pki_path`."""
     tls_acme_cache_path: str = setting(values.read_string, "")
@@ -95,33 +121,51 @@ class ListenerConfig:
     tls_acme_disable_alpn_challenge: bool = setting(values.read_boolean, default=False)
 
     proxy_protocol_behavior: str = setting(values.read_string, "")
+    """Take the client's address from a PROXY protocol header. `use_always` expects one on every connection.
+    `allow_authorized` expects one from `proxy_protocol_authorized_addrs`, and serves other peers directly.
+    `deny_unauthorized` disconnects other peers."""
     proxy_protocol_authorized_addrs: tuple[Network, ...] = setting(values.read_networks, ())
+    """The load balancers that send a PROXY protocol header. Required unless the behavior is `use_always`."""
     x_forwarded_for_authorized_addrs: tuple[Network, ...] = setting(values.read_networks, ())
+    """The proxies whose `X-Forwarded-For` gives the client's address. Without any, the header is ignored."""
     x_forwarded_for_hop_skips: int = setting(values.read_integer, 0)
+    """The number of addresses to skip at the end of `X-Forwarded-For`."""
     x_forwarded_for_reject_not_present: bool = setting(values.read_boolean, default=True)
+    """If proxies are authorized, respond with 400 to a request without `X-Forwarded-For`."""
     x_forwarded_for_reject_not_authorized: bool = setting(values.read_boolean, default=True)
+    """If proxies are authorized, respond with 400 to `X-Forwarded-For` from any other peer, instead of ignoring it."""
     x_forwarded_for_client_cert_header: str = setting(values.read_string, "")
     x_forwarded_for_client_cert_decoders: tuple[str, ...] = setting(values.read_strings, ())
     x_forwarded_for_client_cert_keep_not_forwarded: bool = setting(values.read_boolean, default=False)
     x_forwarded_for_client_cert_keep_unauthorized: bool = setting(values.read_boolean, default=False)
 
     cors_enabled: bool = setting(values.read_boolean, default=False)
+    """Allow cross-origin requests by this listener's `cors_*` settings, which replace `sys/config/cors`."""
     cors_allowed_origins: tuple[str, ...] = setting(values.read_strings, ())
+    """The origins that may call the API, or `*` for all."""
     cors_allowed_headers: tuple[str, ...] = setting(values.read_strings, ())
+    """The request headers to allow in addition to the API's own."""
     cors_allow_credentials: bool = setting(values.read_boolean, default=False)
+    """Send `Access-Control-Allow-Credentials`, unless the origins include `*`."""
     custom_response_headers: Mapping[str, Mapping[str, str]] = setting(values.read_response_headers, {})
+    """Headers to add, keyed by `default`, a class such as `2xx`, or a status. `X-Vault-*` cannot be set."""
 
     disable_unauthed_rekey_endpoints: bool = setting(values.read_boolean, default=False)
+    """Turn off the unauthenticated endpoints for a rekey."""
     disable_unauthed_generate_root_endpoints: bool = setting(values.read_boolean, default=False)
+    """Turn off the unauthenticated endpoints that generate a root token or a DR operation token."""
     disable_replication_status_endpoints: bool = setting(values.read_boolean, default=False)
+    """Turn off the replication status endpoints, which need no token."""
     redact_addresses: bool = setting(values.read_boolean, default=False)
     redact_cluster_name: bool = setting(values.read_boolean, default=False)
     redact_version: bool = setting(values.read_boolean, default=False)
 
     socket_mode: int = setting(values.read_file_mode, 0)
-    """0 leaves the mode to the umask."""
+    """The mode of a Unix socket; 0 selects 0600."""
     socket_user: str = setting(values.read_string, "")
+    """The owner of a Unix socket."""
     socket_group: str = setting(values.read_string, "")
+    """The group of a Unix socket."""
 
     telemetry: ListenerTelemetry = field(default_factory=ListenerTelemetry)
     profiling: ListenerProfiling = field(default_factory=ListenerProfiling)

@@ -9,7 +9,7 @@ from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
 from strongroom_node.config.audit import check_audit_devices, decode_audit_device
-from strongroom_node.config.decode import decode_block, iter_stanzas
+from strongroom_node.config.decode import Parameter, build_readers, decode_block, iter_stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.initialize.stanza import InitialRequest, decode_initialize
 from strongroom_node.config.listener import ListenerConfig, decode_listener
@@ -42,10 +42,14 @@ _BLOCKS: Final = frozenset(
     }
 )
 _LOCKOUT: Final = {
-    "lockout_threshold": ("lockout_threshold", values.read_integer),
-    "lockout_duration": ("lockout_duration", values.read_duration),
-    "lockout_counter_reset": ("lockout_counter_reset", values.read_duration),
-    "disable_lockout": ("disable_lockout", values.read_boolean),
+    "lockout_threshold": Parameter(
+        values.read_integer, "The number of failed logins that lock a user out; 5 by default."
+    ),
+    "lockout_duration": Parameter(values.read_duration, "How long a user stays locked out; 15m by default."),
+    "lockout_counter_reset": Parameter(
+        values.read_duration, "The time without a failed login after which the count restarts; 15m by default."
+    ),
+    "disable_lockout": Parameter(values.read_boolean, "Never lock a user out."),
 }
 
 
@@ -212,7 +216,7 @@ def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) 
     kind = block.labels[0].lower() if block.labels else "all"
     if kind not in ("all", "userpass", "ldap", "approle"):
         raise HCLError(block.position, f'user_lockout "{kind}": there are all, userpass, ldap and approle')
-    state.lockout.setdefault(kind, {}).update(decode_block(_LOCKOUT, block.body, report))
+    state.lockout.setdefault(kind, {}).update(decode_block(build_readers(_LOCKOUT), block.body, report))
 
 
 def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:

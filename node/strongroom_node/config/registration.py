@@ -1,18 +1,21 @@
 """`service_registration`: where a node publishes whether it is active and whether it is sealed."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import decode_block
+from strongroom_node.config.decode import Parameter, build_readers, decode_block
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.storage import CONSUL
-from strongroom_node.hcl import Block, HCLError, Value
+from strongroom_node.hcl import Block, HCLError
 from strongroom_node.registration.registry import BUILTIN
 
-_PARAMETERS: Final[Mapping[str, Mapping[str, Callable[[str, Value], Any]]]] = {
+_PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     "consul": CONSUL,
-    "kubernetes": {"namespace": values.read_string, "pod_name": values.read_string},
+    "kubernetes": {
+        "namespace": Parameter(values.read_string, "The pod's namespace. Required, here or as `VAULT_K8S_NAMESPACE`."),
+        "pod_name": Parameter(values.read_string, "The pod's name. Required, here or as `VAULT_K8S_POD_NAME`."),
+    },
 }
 
 
@@ -24,5 +27,4 @@ def decode_registration(block: Block, report: NoticeCollector) -> dict[str, Mapp
     if kind not in BUILTIN:
         report.warn(f'service_registration "{kind}" is not available in this version', block.position)
         return {}
-    readers = {name: (name, read) for name, read in _PARAMETERS[kind].items()}
-    return {kind: decode_block(readers, block.body, report)}
+    return {kind: decode_block(build_readers(_PARAMETERS[kind]), block.body, report)}

@@ -70,20 +70,29 @@ class ServerConfig:
     service_registration: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
 
     api_addr: str = setting(values.read_string, "", aliases=("redirect_addr", "advertise_addr"))
+    """The URL at which clients and other nodes reach this node's API. It may be an address template."""
     cluster_addr: str = setting(values.read_string, "")
+    """The URL at which other nodes reach this node's cluster port. Raft storage requires it."""
     cluster_name: str = setting(values.read_string, "")
+    """The name that status responses report. It is stored at initialization; without it, one is generated."""
     cluster_cipher_suites: str = setting(values.read_string, "")
     disable_clustering: bool = setting(values.read_boolean, default=False)
     disable_standby_reads: bool = setting(values.read_boolean, default=False)
 
     ui: bool = setting(values.read_boolean, default=False)
+    """Serve the web UI and this manual below `/ui/`."""
     disable_ui_session_storage: bool = setting(values.read_boolean, default=False)
+    """Keep the web UI's token out of the browser's `sessionStorage`, so that a reload needs a new login."""
     default_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
+    """The TTL of tokens and leases, unless their mount or role sets one. At most `max_lease_ttl`."""
     max_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
+    """The longest life of tokens and leases, including renewals, unless their mount sets another."""
     default_max_request_duration: float = setting(values.read_duration, 90.0)
+    """The time limit of a request, unless its listener sets `max_request_duration`."""
     cache_size: int = setting(values.read_integer, 131_072)
     disable_cache: bool = setting(values.read_boolean, default=False)
     disable_mlock: bool = setting(values.read_boolean, default=False)
+    """Do not lock the server's memory, so that keys may be swapped out. If locking fails, the server only warns."""
     disable_printable_check: bool = setting(values.read_boolean, default=False)
     disable_sealwrap: bool = setting(values.read_boolean, default=False)
     disable_indexing: bool = setting(values.read_boolean, default=False)
@@ -91,10 +100,14 @@ class ServerConfig:
     disable_sentinel_trace: bool = setting(values.read_boolean, default=False)
     disable_sscts: bool = setting(values.read_boolean, default=False, aliases=("disable_ssct_tokens",))
     disable_usage_tracking: bool = setting(values.read_boolean, default=False)
+    """Stop counting requests for the usage counters. Set it on every node."""
     raw_storage_endpoint: bool = setting(values.read_boolean, default=False)
+    """Enable `sys/raw`, with which a token that has `sudo` on it reads and writes decrypted records."""
     introspection_endpoint: bool = setting(values.read_boolean, default=False)
     enable_response_header_hostname: bool = setting(values.read_boolean, default=False)
+    """Add `X-Vault-Hostname` to responses."""
     enable_response_header_raft_node_id: bool = setting(values.read_boolean, default=False)
+    """Add `X-Vault-Raft-Node-ID` to responses."""
     enable_unauthenticated_access: tuple[str, ...] | None = setting(values.read_strings, None)
     """Which of `rekey`, `generate-root` and `generate-operation-token` need no token. If not set, all three."""
     imprecise_lease_role_tracking: bool = setting(values.read_boolean, default=False)
@@ -103,13 +116,20 @@ class ServerConfig:
     experiments: tuple[str, ...] = setting(values.read_strings, ())
 
     log_level: str = setting(_parse_log_level, "info")
+    """The least severe level that is logged. SIGHUP reloads it."""
     log_format: str = setting(_parse_log_format, "standard")
+    """The format of log lines."""
     log_file: str = setting(values.read_string, "")
+    """A file that also receives the log. A path that ends with `/` gets `vault.log`."""
     log_rotate_bytes: int = setting(values.read_size, 0)
+    """Rotate `log_file` at this size; 0 disables the limit."""
     log_rotate_duration: float = setting(values.read_duration, 86_400.0)
+    """Rotate `log_file` at this age; 0 disables the limit."""
     log_rotate_max_files: int = setting(values.read_integer, 0)
+    """The number of rotated files to keep; 0 keeps all, and -1 none."""
     log_requests_level: str = setting(values.read_string, "")
     pid_file: str = setting(values.read_string, "")
+    """A file that holds the process ID while the server runs."""
     enable_post_unseal_trace: bool = setting(values.read_boolean, default=False)
     post_unseal_trace_directory: str = setting(values.read_string, "")
 
@@ -118,7 +138,7 @@ class ServerConfig:
     plugin_tmpdir: str = setting(values.read_string, "")
     """The directory for the plugins' sockets, instead of the system's temporary directory."""
     plugin_file_uid: int = setting(values.read_integer, 0)
-    """A user who may own plugin files, besides the server's. This or the next setting turns on both checks."""
+    """A user who may own plugin files, besides the server's. It or `plugin_file_permissions` enables both checks."""
     plugin_file_permissions: int = setting(values.read_file_mode, 0)
     """The only mode with which plugin files and their directory may be writable by other users."""
     plugin_auto_download: bool = setting(values.read_boolean, default=False)
@@ -130,10 +150,12 @@ class ServerConfig:
     """The absolute paths of the PKCS#11 libraries that external keys may use, by name."""
 
     unsafe_allow_api_audit_creation: bool = setting(values.read_boolean, default=True)
-    """Defaults to true, unlike in OpenBao: the API may enable audit devices, but only under `audit_file_dirs`."""
+    """Allow the API to enable audit devices; files must be under `audit_file_dirs`. OpenBao's default is false."""
     allow_audit_log_prefixing: bool = setting(values.read_boolean, default=False)
+    """Allow audit devices to have the option `prefix`."""
     audit_file_dirs: tuple[str, ...] = setting(values.read_strings, ())
-    """Directories allowed for file audit devices enabled through the API; empty selects the built-in list."""
+    """The directories in which the API may enable file audit devices. By default, they are the directory of `log_file`,
+    `/vault/logs`, `/vault/audit` and `/var/log`."""
     snapshot_dirs: tuple[str, ...] = setting(values.read_strings, ())
     """Directories allowed for automated snapshots, in addition to `snapshots` in the storage directory."""
     undo_window: float = setting(values.read_duration, 0.0)
@@ -144,7 +166,8 @@ class ServerConfig:
     administrative_namespace_path: str = setting(values.read_string, "")
     license_path: str = setting(values.read_string, "")
     workers: int = setting(_parse_workers, -1)
-    """Number of API worker processes in addition to the main process; -1 means one per spare core."""
+    """The number of additional processes that serve reads. `auto` starts one for each core after the first, up to
+    seven, and none on two cores."""
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = collect_readers(ServerConfig)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import decode_block
+from strongroom_node.config.decode import Parameter, build_readers, decode_block
 from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, Literal, Value
 
@@ -35,11 +35,11 @@ _SETTING_NAMES: Final[Mapping[str, str]] = {
 }
 """Parameters of every seal of Vault 1.15 and OpenBao; each is a scalar."""
 
-_COMMON: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
-    "type": ("type", values.read_string),
-    "name": ("name", values.read_string),
-    "priority": ("priority", values.read_integer),
-    "disabled": ("disabled", values.read_boolean),
+_COMMON: Final = {
+    "type": Parameter(values.read_string, "The seal's type, usually written as the block's label."),
+    "disabled": Parameter(values.read_boolean, "Marks the old seal in a seal migration."),
+    "name": Parameter(values.read_string, None),
+    "priority": Parameter(values.read_integer, None),
 }
 
 
@@ -68,7 +68,7 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {
         name: (name, values.read_string) for name in valid_keys
     }
-    readers |= _COMMON
+    readers |= build_readers(_COMMON)
     settings = decode_block(readers, block.body, report)
     settings.pop("type", None)
     return SealConfig(

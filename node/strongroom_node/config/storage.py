@@ -5,7 +5,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import collect_readers, decode_block, find_case_variants, setting
+from strongroom_node.config.decode import (
+    Parameter,
+    build_readers,
+    collect_readers,
+    decode_block,
+    find_case_variants,
+    setting,
+)
 from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, ListValue, Literal, ObjectValue, Value, parse
 
@@ -15,17 +22,27 @@ class RetryJoin:
     """One `retry_join { }` block: a possible address of another cluster node. Certificates are PEM."""
 
     leader_api_addr: str = setting(values.read_string, "")
+    """The API URL of any node of the cluster."""
     leader_tls_servername: str = setting(values.read_string, "")
+    """The name that the other node's certificate must have, instead of the URL's host."""
     leader_ca_cert: str = setting(values.read_string, "")
+    """The CAs that verify the other node, as PEM text."""
     leader_ca_cert_file: str = setting(values.read_string, "")
+    """A PEM file with the CAs that verify the other node."""
     leader_client_cert: str = setting(values.read_string, "")
+    """A client certificate for the other node's listener, as PEM text."""
     leader_client_cert_file: str = setting(values.read_string, "")
+    """A PEM file with a client certificate for the other node's listener."""
     leader_client_key: str = setting(values.read_string, "", is_secret=True)
+    """The client certificate's key, as PEM text."""
     leader_client_key_file: str = setting(values.read_string, "")
+    """A PEM file with the client certificate's key."""
     auto_join: str = setting(values.read_string, "", is_secret=True)
-    """May contain cloud credentials."""
+    """Discover the nodes instead of naming one, such as `provider=dns name=secrets.internal`."""
     auto_join_scheme: str = setting(values.read_string, "")
+    """`http` or `https`, for discovered nodes; `https` if not set."""
     auto_join_port: int = setting(values.read_integer, 0)
+    """The API port of discovered nodes; 0 selects 8200."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,19 +50,26 @@ class RaftConfig:
     """`storage "raft"`. Intervals are in seconds; a size or count of 0 selects the built-in value."""
 
     path: str = setting(values.read_string, "")
+    """The node's data directory. Required."""
     node_id: str = setting(values.read_string, "")
+    """The node's unique name. By default, the node generates one and stores it in `path`."""
     performance_multiplier: int = setting(values.read_integer, 0)
+    """Multiplies the election and heartbeat timeouts, for a slow network: 1 to 10. 0 means 1."""
     trailing_logs: int = setting(values.read_integer, 10_000)
+    """The log entries to keep, up to 64 MiB, so that a lagging node can catch up without a snapshot."""
     snapshot_threshold: int = setting(values.read_integer, 8192)
+    """The number of new log entries that a checkpoint waits for. The log must also have grown in size."""
     snapshot_interval: float = setting(values.read_duration, 120.0)
     max_entry_size: int = setting(values.read_size, 1_048_576)
     max_transaction_size: int = setting(values.read_size, 8_388_608)
     max_mount_and_namespace_table_entry_size: int = setting(values.read_size, 0)
     autopilot_reconcile_interval: float = setting(values.read_duration, 10.0)
     autopilot_update_interval: float = setting(values.read_duration, 2.0)
+    """How often autopilot checks the health of the nodes."""
     autopilot_upgrade_version: str = setting(values.read_string, "")
     autopilot_redundancy_zone: str = setting(values.read_string, "")
     retry_join_as_non_voter: bool = setting(values.read_boolean, default=False)
+    """Join as a node that replicates but does not vote."""
     raft_wal: bool = setting(values.read_boolean, default=False)
     raft_log_verifier_enabled: bool = setting(values.read_boolean, default=False)
     raft_log_verification_interval: float = setting(values.read_duration, 60.0)
@@ -67,35 +91,57 @@ class StorageConfig:
         return self.raft.path if self.raft is not None else str(self.settings.get("path", ""))
 
 
+_DATABASE: Final = {
+    "path": Parameter(
+        values.read_string,
+        "The directory of the node's local copy and audit spool. Set it in production. The default is "
+        "`$STATE_DIRECTORY`, then `/vault/data`, then a temporary directory.",
+    ),
+    "node_id": Parameter(
+        values.read_string, "The node's unique name. By default, the node generates one and stores it in `path`."
+    ),
+    "max_connect_retries": Parameter(
+        values.read_integer, "How often a starting node retries its first connection; 1 by default. 0 retries forever."
+    ),
+    "ha_enabled": Parameter(values.read_boolean, None),
+    "max_idle_connections": Parameter(values.read_integer, None),
+    "max_parallel": Parameter(values.read_integer, None),
+}
 _POSTGRESQL: Final = {
-    "path": values.read_string,
-    "node_id": values.read_string,
-    "connection_url": values.read_string,
-    "table": values.read_string,
-    "max_idle_connections": values.read_integer,
-    "max_parallel": values.read_integer,
-    "ha_enabled": values.read_boolean,
-    "ha_table": values.read_string,
-    "skip_create_table": values.read_boolean,
-    "max_connect_retries": values.read_integer,
-    "upsert_function": values.read_string,
+    **_DATABASE,
+    "connection_url": Parameter(
+        values.read_string, "A URL or `host=... user=...` string. Of several hosts, the writable one is used. Required."
+    ),
+    "table": Parameter(
+        values.read_string,
+        "The name prefix of the tables; `strongroom` by default. A Vault table of that name is left alone.",
+    ),
+    "skip_create_table": Parameter(
+        values.read_boolean, "Expect the tables to exist, so that the role needs no privilege to create them."
+    ),
+    "ha_table": Parameter(values.read_string, None),
+    "upsert_function": Parameter(values.read_string, None),
 }
 _MYSQL: Final = {
-    "path": values.read_string,
-    "node_id": values.read_string,
-    "address": values.read_string,
-    "database": values.read_string,
-    "table": values.read_string,
-    "username": values.read_string,
-    "password": values.read_string,
-    "tls_ca_file": values.read_string,
-    "plaintext_connection_allowed": values.read_boolean,
-    "max_connect_retries": values.read_integer,
-    "max_connection_lifetime": values.read_integer,
-    "max_idle_connections": values.read_integer,
-    "max_parallel": values.read_integer,
-    "ha_enabled": values.read_boolean,
-    "lock_table": values.read_string,
+    **_DATABASE,
+    "address": Parameter(values.read_string, "One host with an optional port; `127.0.0.1:3306` by default."),
+    "database": Parameter(
+        values.read_string, "The database, which is created if it does not exist; `vault` by default."
+    ),
+    "table": Parameter(
+        values.read_string,
+        "The name prefix of the tables; `vault` by default. A Vault table of that name is left alone.",
+    ),
+    "username": Parameter(values.read_string, "The database user. Required."),
+    "password": Parameter(values.read_string, "The user's password. Required."),
+    "tls_ca_file": Parameter(
+        values.read_string, "Require TLS, and verify the server's certificate and host with the CAs in this PEM file."
+    ),
+    "plaintext_connection_allowed": Parameter(
+        values.read_boolean, "Silence the warning about a connection without `tls_ca_file`."
+    ),
+    "max_connection_lifetime": Parameter(values.read_integer, None),
+    "lock_table": Parameter(values.read_string, None),
 }
 DATABASE_LOGINS: Final = {
     "mysql": {"username": "MYSQL_USERNAME", "password": "MYSQL_PASSWORD"},
@@ -104,29 +150,43 @@ DATABASE_LOGINS: Final = {
 """The storages that are a database, with their required settings and the variables that override those."""
 
 CONSUL: Final = {
-    "address": values.read_string,
-    "path": values.read_string,
-    "scheme": values.read_string,
-    "token": values.read_string,
-    "consistency_mode": values.read_string,
-    "max_parallel": values.read_integer,
-    "session_ttl": values.read_duration,
-    "lock_wait_time": values.read_duration,
-    "service": values.read_string,
-    "service_tags": values.read_strings,
-    "service_address": values.read_string,
-    "service_meta": values.read_mapping,
-    "check_timeout": values.read_duration,
-    "disable_registration": values.read_boolean,
-    "tls_ca_file": values.read_string,
-    "tls_cert_file": values.read_string,
-    "tls_key_file": values.read_string,
-    "tls_min_version": values.read_string,
-    "tls_skip_verify": values.read_boolean,
+    "address": Parameter(
+        values.read_string,
+        "The Consul agent, or `unix:///PATH`; `127.0.0.1:8500` by default. `CONSUL_HTTP_ADDR` overrides it.",
+    ),
+    "scheme": Parameter(values.read_string, "`http`, the default, or `https`."),
+    "token": Parameter(values.read_string, "Consul's ACL token. `CONSUL_HTTP_TOKEN` overrides it."),
+    "path": Parameter(values.read_string, "For `ha_storage`: the prefix of the lock's key; `vault/` by default."),
+    "session_ttl": Parameter(
+        values.read_duration, "For `ha_storage`: the TTL of the lock's session; 15s by default, and at least 10s."
+    ),
+    "service": Parameter(values.read_string, "The name of the registered service; `vault` by default."),
+    "service_tags": Parameter(values.read_strings, "Additional tags of the service."),
+    "service_address": Parameter(
+        values.read_string,
+        "The address to register, instead of the host of `api_addr`. An empty string registers the Consul node's.",
+    ),
+    "service_meta": Parameter(values.read_mapping, "Additional metadata of the service."),
+    "check_timeout": Parameter(values.read_duration, "The TTL of the health check; 5s by default, and at least 1s."),
+    "disable_registration": Parameter(values.read_boolean, "Do not register the service."),
+    "tls_ca_file": Parameter(
+        values.read_string, "A PEM file with the CAs that verify Consul; by default `CONSUL_CACERT`."
+    ),
+    "tls_cert_file": Parameter(
+        values.read_string, "A PEM file with a client certificate; by default `CONSUL_CLIENT_CERT`."
+    ),
+    "tls_key_file": Parameter(
+        values.read_string, "A PEM file with the client certificate's key; by default `CONSUL_CLIENT_KEY`."
+    ),
+    "tls_min_version": Parameter(values.read_string, "`tls13` requires TLS 1.3. Any other value also allows TLS 1.2."),
+    "tls_skip_verify": Parameter(values.read_boolean, "Do not verify Consul's certificate."),
+    "consistency_mode": Parameter(values.read_string, None),
+    "lock_wait_time": Parameter(values.read_duration, None),
+    "max_parallel": Parameter(values.read_integer, None),
 }
-_PARAMETERS: Final[Mapping[str, Mapping[str, Callable[[str, Value], Any]]]] = {
+_PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     "inmem": {},
-    "file": {"path": values.read_string},
+    "file": {"path": Parameter(values.read_string, "The data directory. Required.")},
     "mysql": _MYSQL,
     "postgresql": _POSTGRESQL,
     "consul": CONSUL,
@@ -163,8 +223,8 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         return StorageConfig(kind, settings, raft, location)
     valid_keys = _PARAMETERS.get(kind)
     if valid_keys is None:
-        valid_keys = {item.name: values.read_any for item in body.items}
-    readers = {**common, **{key: (key, read) for key, read in valid_keys.items()}}
+        valid_keys = {item.name: Parameter(values.read_any, None) for item in body.items}
+    readers = {**common, **build_readers(valid_keys)}
     return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, location)
 
 

@@ -21,17 +21,27 @@ class TelemetryConfig:
     """The `telemetry` stanza. Durations are in seconds."""
 
     usage_gauge_period: float = setting(_parse_period, 600.0)
+    """How often the gauges that count tokens, leases and other records are refreshed; `none` disables them."""
     maximum_gauge_cardinality: int = setting(values.read_integer, 500)
+    """The most label combinations that one metric exports."""
     disable_hostname: bool = setting(values.read_boolean, default=False)
+    """Omit the hostname from the names of gauges. The supplied alert rules expect this."""
     enable_hostname_label: bool = setting(values.read_boolean, default=False)
+    """Give every series a `host` label, instead of putting the hostname into the names of gauges."""
     metrics_prefix: str = setting(values.read_string, "vault")
+    """The first part of every metric's name."""
     filter_default: bool = setting(values.read_boolean, default=True)
+    """Export the metrics that no rule of `prefix_filter` matches."""
     prefix_filter: tuple[str, ...] = setting(values.read_strings, ())
+    """Name prefixes to export (`+vault.token`) or to omit (`-vault.expire`). The longest match wins."""
     lease_metrics_epsilon: float = setting(values.read_duration, 3600.0)
+    """The width of the buckets in which leases are counted by expiry."""
     num_lease_metrics_buckets: int = setting(values.read_integer, 168)
+    """The number of buckets in which leases are counted by expiry: 1 to 10,000."""
     add_lease_metrics_namespace_labels: bool = setting(values.read_boolean, default=False)
     add_mount_point_rollback_metrics: bool = setting(values.read_boolean, default=False)
     prometheus_retention_time: float = setting(values.read_duration, 86_400.0)
+    """0 disables the Prometheus format of `sys/metrics`. Any other value enables it."""
 
     statsite_address: str = setting(values.read_string, "")
     statsd_address: str = setting(values.read_string, "")

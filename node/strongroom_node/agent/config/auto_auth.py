@@ -65,7 +65,7 @@ def _decode_method_settings(method_type: str, block: Block, report: NoticeCollec
     for config in list_blocks(block.body, "config"):
         settings |= decode_block(readers, config.body, report)
     for name, setting in method_settings.items():
-        if not setting.has_effect and settings[name]:
+        if setting.description is None and settings[name]:
             report.warn(f"{name} has no effect in this version", block.position)
         if setting.is_required and not settings[name]:
             raise HCLError(block.position, f'auth method "{method_type}" needs "{name}" in its config block')

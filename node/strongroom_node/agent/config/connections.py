@@ -12,13 +12,21 @@ from strongroom_node.agent.config.schema import (
     VaultConfig,
 )
 from strongroom_node.config import values
-from strongroom_node.config.decode import decode_block
+from strongroom_node.config.decode import Parameter, build_readers, decode_block
 from strongroom_node.config.listener import decode_listener
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError
 
-_RETRY: Final = {"num_retries": ("num_retries", values.read_integer)}
-_API: Final = {"enable_quit": ("enable_quit", values.read_boolean)}
+_RETRY: Final = {
+    "num_retries": Parameter(
+        values.read_integer,
+        "The retries before `exit_on_retry_failure` applies; 12 by default, and -1 for none. It also limits those "
+        "of the API proxy.",
+    ),
+}
+_API: Final = {
+    "enable_quit": Parameter(values.read_boolean, "Enable the `quit` endpoint, which needs no token."),
+}
 _API_BLOCKS: Final = ("agent_api", "proxy_api")
 _SERVER_LISTENER_SETTINGS: Final = (
     *("chroot_namespace", "cluster_address", "cors_", "disable_", "inflight_", "max_request_duration"),
@@ -36,7 +44,7 @@ def decode_vault(block: Block, report: NoticeCollector) -> VaultConfig:
     """Decode the `vault` block. `num_retries` is 0 for the default and -1 for none. Raises HCLError."""
     fields = decode_fields(VaultConfig, block.body, report, ("retry",))
     retry = find_block(block.body, "retry")
-    retries = 0 if retry is None else decode_block(_RETRY, retry.body, report).get("num_retries", 0)
+    retries = 0 if retry is None else decode_block(build_readers(_RETRY), retry.body, report).get("num_retries", 0)
     return VaultConfig(**fields, retries_max=max(retries or RETRIES_DEFAULT, 0))
 
 
@@ -45,7 +53,7 @@ def decode_agent_listener(block: Block, report: NoticeCollector) -> AgentListene
     fields: dict[str, Any] = {}
     for name in _API_BLOCKS:
         for api in list_blocks(block.body, name):
-            fields |= decode_block(_API, api.body, report)
+            fields |= decode_block(build_readers(_API), api.body, report)
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), report)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is only for a server's listener; use tls_cert_file")

@@ -1,6 +1,7 @@
 """The settings of each auto-auth method, under Vault's names."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.agent.config.schema import SERVICE_ACCOUNT_TOKEN_PATH
@@ -9,83 +10,88 @@ from strongroom_node.hcl import Value
 
 
 class MethodSetting(NamedTuple):
-    """One setting of a method's `config` block."""
+    """One setting of a method's `config` block. A setting without effect has no description."""
 
     read: Callable[[str, Value], Any]
+    description: str | None
     default: Any = ""
     is_required: bool = False
-    has_effect: bool = True
 
 
-_TEXT: Final = MethodSetting(values.read_string)
-_REQUIRED: Final = MethodSetting(values.read_string, is_required=True)
-_TRUE: Final = MethodSetting(values.read_boolean, default=True)
-_FALSE: Final = MethodSetting(values.read_boolean, default=False)
-_IGNORED: Final = MethodSetting(values.read_string, has_effect=False)
-_PERIOD: Final = MethodSetting(values.read_duration, 0.0)
+_text: Final = partial(MethodSetting, values.read_string)
+_required: Final = partial(_text, is_required=True)
+_flag: Final = partial(MethodSetting, values.read_boolean, default=False)
+
+_IGNORED: Final = _text(None)
+_ROLE: Final = _required("The role to log in with.")
+_PERIOD: Final = MethodSetting(values.read_duration, "How often to check for new credentials; 0 selects 1s.", 0.0)
+_REMOVE: Final = _flag("Delete the file after reading it.", default=True)
 
 _PASSWORD: Final = {
-    "username": _REQUIRED,
-    "password_file_path": _REQUIRED,
-    "remove_password_after_reading": _TRUE,
+    "username": _required("The user to log in as."),
+    "password_file_path": _required("The file with the password."),
+    "remove_password_after_reading": _REMOVE,
     "remove_password_follows_symlinks": _IGNORED,
     "password_read_period": _PERIOD,
 }
 
 METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
     "approle": {
-        "role_id_file_path": _REQUIRED,
-        "secret_id_file_path": _TEXT,
-        "remove_secret_id_file_after_reading": _TRUE,
-        "secret_id_response_wrapping_path": _TEXT,
+        "role_id_file_path": _required("The file with the role ID."),
+        "secret_id_file_path": _text("The file with the secret ID."),
+        "remove_secret_id_file_after_reading": _REMOVE,
+        "secret_id_response_wrapping_path": _text("Expect a wrapping token in the file, created by this path."),
     },
     "aws": {
-        "type": MethodSetting(values.read_string, "iam"),
-        "role": _REQUIRED,
-        "access_key": _TEXT,
-        "secret_key": _TEXT,
-        "session_token": _TEXT,
-        "region": _TEXT,
-        "header_value": _TEXT,
+        "type": _text("Must be `iam`.", "iam"),
+        "role": _ROLE,
+        "access_key": _text("The access key ID, instead of the machine's own credentials."),
+        "secret_key": _text("The secret access key."),
+        "session_token": _text("The session token of temporary credentials."),
+        "region": _text("The region of the STS endpoint that the login is signed for."),
+        "header_value": _text("The value of `X-Vault-AWS-IAM-Server-ID`, if the server requires one."),
         "nonce": _IGNORED,
         "credential_poll_interval": _IGNORED,
     },
     "azure": {
-        "role": _REQUIRED,
-        "resource": _REQUIRED,
-        "object_id": _TEXT,
-        "client_id": _TEXT,
-        "scope": _TEXT,
-        "authenticate_from_environment": _FALSE,
+        "role": _ROLE,
+        "resource": _required("The resource for which the access token is requested."),
+        "object_id": _text("Selects a managed identity by its object ID."),
+        "client_id": _text("Selects a managed identity by its client ID."),
+        "scope": _text("The scope of the access token, with `authenticate_from_environment`."),
+        "authenticate_from_environment": _flag("Use the environment's identity instead of a virtual machine's."),
     },
     "cert": {
-        "name": _TEXT,
-        "ca_cert": _TEXT,
-        "client_cert": _TEXT,
-        "client_key": _TEXT,
-        "reload": _FALSE,
+        "name": _text("The certificate role to log in with; by default any that matches."),
+        "ca_cert": _text("A PEM file with the CAs that verify the server, instead of the `vault` block's."),
+        "client_cert": _text("A PEM file with the client certificate, instead of the `vault` block's."),
+        "client_key": _text("A PEM file with the client certificate's key."),
+        "reload": _flag("Read the certificate and the key again for each login, and check them for changes."),
         "reload_period": _PERIOD,
     },
     "gcp": {
-        "type": _TEXT,
-        "role": _REQUIRED,
-        "credentials": _TEXT,
-        "service_account": _TEXT,
-        "jwt_exp": MethodSetting(values.read_integer, 0),
+        "type": _text("`gce`, or `iam`, which needs the extra `gcp`. Credentials or an account select `iam`."),
+        "role": _ROLE,
+        "credentials": _text("For `iam`: a JSON key, instead of the Application Default Credentials."),
+        "service_account": _text("The service account to log in as."),
+        "jwt_exp": MethodSetting(values.read_integer, "For `iam`: the JWT's life in minutes; 0 selects 15.", 0),
         "project": _IGNORED,
     },
-    "github": {"token_file_path": _REQUIRED},
+    "github": {"token_file_path": _required("The file with the GitHub token.")},
     "jwt": {
-        "path": _REQUIRED,
-        "role": _REQUIRED,
-        "remove_jwt_after_reading": _TRUE,
-        "remove_jwt_follows_symlinks": _FALSE,
+        "path": _required("The file with the JWT."),
+        "role": _ROLE,
+        "remove_jwt_after_reading": _REMOVE,
+        "remove_jwt_follows_symlinks": _flag("If the file is a symbolic link, delete its target."),
         "jwt_read_period": _PERIOD,
     },
-    "kubernetes": {"role": _REQUIRED, "token_path": MethodSetting(values.read_string, SERVICE_ACCOUNT_TOKEN_PATH)},
+    "kubernetes": {
+        "role": _ROLE,
+        "token_path": _text("The file with the service account's token.", SERVICE_ACCOUNT_TOKEN_PATH),
+    },
     "ldap": _PASSWORD,
     "radius": _PASSWORD,
-    "token_file": {"token_file_path": _REQUIRED},
+    "token_file": {"token_file_path": _required("The file with an existing token.")},
     "userpass": _PASSWORD,
 }
 

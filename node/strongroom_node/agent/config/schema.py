@@ -28,13 +28,21 @@ class VaultConfig:
     """The `vault` block: how to reach the server."""
 
     address: str = setting(values.read_string, "")
+    """The server's URL."""
     namespace: str = setting(values.read_string, "")
+    """The namespace of the agent's own requests."""
     ca_cert: str = setting(values.read_string, "")
+    """A PEM file with the CAs that verify the server."""
     ca_path: str = setting(values.read_string, "")
+    """A directory of PEM files with the CAs that verify the server."""
     client_cert: str = setting(values.read_string, "")
+    """A PEM file with a client certificate."""
     client_key: str = setting(values.read_string, "")
+    """A PEM file with the client certificate's key."""
     tls_server_name: str = setting(values.read_string, "")
+    """The name that the server's certificate must have, instead of the URL's host."""
     tls_skip_verify: bool = setting(values.read_boolean, default=False)
+    """Do not verify the server's certificate, so that any server at that address receives the credentials."""
     retries_max: int = RETRIES_DEFAULT
     """`retry { num_retries }`, resolved: 0 means no retries."""
 
@@ -44,12 +52,20 @@ class MethodConfig:
     """The `method` block of `auto_auth`."""
 
     type: str = setting(values.read_string, "")
+    """The auth method, usually written as the block's label."""
     mount_path: str = setting(values.read_string, "")
+    """Where the method is mounted; `auth/TYPE` if not set. It may start with a namespace: `team/auth/approle`."""
     namespace: str = setting(values.read_string, "")
+    """The namespace to log in to."""
     wrap_ttl: float = setting(values.read_duration, 0.0)
+    """Wrap the login's response for this long. The agent then cannot renew or use the token, and needs exactly one
+    sink."""
     min_backoff: float = setting(values.read_duration, 1.0)
+    """The delay after the first failed login."""
     max_backoff: float = setting(values.read_duration, 300.0)
+    """The longest delay between failed logins."""
     exit_on_err: bool = setting(values.read_boolean, default=False)
+    """Exit with 1 when a login fails, instead of retrying."""
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
     """The `config` block, with the defaults of `methods.METHODS`."""
     location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
@@ -60,9 +76,13 @@ class SinkFile:
     """The `config` block of a file sink. A mode of 0, or an ID of -1, keeps the value of the existing file."""
 
     path: str = setting(values.read_string, "")
+    """The file that receives the token. Its directory must exist. Required."""
     mode: int = setting(agent_values.read_file_mode, SINK_MODE)
+    """The file's mode; 0 keeps that of the existing file."""
     uid: int = setting(values.read_integer, -1, aliases=("owner",))
+    """The ID of the file's owner; -1 leaves it unchanged."""
     gid: int = setting(values.read_integer, -1, aliases=("group",))
+    """The ID of the file's group; -1 leaves it unchanged."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,12 +90,19 @@ class SinkConfig:
     """A `sink` block of `auto_auth`."""
 
     type: str = setting(values.read_string, "")
+    """Must be `file`, usually written as the block's label."""
     wrap_ttl: float = setting(values.read_duration, 0.0)
+    """Write JSON with a single-use wrapping token of this TTL, instead of the token."""
     dh_type: str = setting(values.read_string, "")
+    """`curve25519` encrypts the token with AES-256-GCM for the public key in `dh_path`."""
     dh_path: str = setting(values.read_string, "")
+    """A file with `{"curve25519_public_key": "BASE64"}`. The agent waits for it."""
     derive_key: bool = setting(values.read_boolean, default=False)
+    """Derive the encryption key from the shared secret with HKDF-SHA256."""
     aad: str = setting(values.read_string, "", is_secret=True)
+    """Additional data that the encryption authenticates."""
     aad_env_var: str = setting(values.read_string, "")
+    """An environment variable whose value replaces `aad`."""
     file: SinkFile = field(default_factory=SinkFile)
     location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
 
@@ -87,6 +114,7 @@ class AutoAuthConfig:
     method: MethodConfig
     sinks: tuple[SinkConfig, ...] = ()
     enable_reauth_on_new_credentials: bool = setting(values.read_boolean, default=False)
+    """Log in again whenever a credential file is replaced, even if the token is still valid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,9 +130,13 @@ class CommandEnvironment:
     """The `env` block of a template's `exec`: which variables the command inherits, and which it gets in addition."""
 
     pristine: bool = setting(values.read_boolean, default=False)
+    """Inherit no variables from the agent."""
     custom: tuple[str, ...] = setting(agent_values.read_assignments, (), is_secret=True)
+    """Additional variables, as `NAME=value`."""
     allowlist: tuple[str, ...] = setting(values.read_strings, (), aliases=("whitelist",))
+    """Inherit only the variables that match one of these glob patterns."""
     denylist: tuple[str, ...] = setting(values.read_strings, (), aliases=("blacklist",))
+    """Do not inherit the variables that match one of these glob patterns."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,8 +144,11 @@ class CommandConfig:
     """A template's `exec` block, or its older `command` and `command_timeout`. A timeout of 0 means no limit."""
 
     command: tuple[str, ...] = setting(agent_values.read_command, ())
+    """The command to run after the file changed. A single string with spaces runs in `sh -c`."""
     timeout: float = setting(values.read_duration, COMMAND_TIMEOUT_SECONDS)
+    """Stop the command after this long; 0 means no limit."""
     splay: float = setting(values.read_duration, 0.0)
+    """Delay the command by a random time up to this."""
     env: CommandEnvironment = field(default_factory=CommandEnvironment)
 
 
@@ -122,21 +157,35 @@ class TemplateConfig:
     """A `template` block, or an `env_template` block if `variable` is set."""
 
     source: str = setting(values.read_string, "")
+    """The template's file. Either it or `contents` is required."""
     contents: str | None = setting(values.read_string, None, is_secret=True)
+    """The template's text."""
     left_delimiter: str = setting(values.read_string, "")
+    """Replaces `{{`."""
     right_delimiter: str = setting(values.read_string, "")
+    """Replaces `}}`."""
     error_on_missing_key: bool = setting(values.read_boolean, default=False)
+    """Fail on a missing key, instead of printing `<no value>` with a warning."""
     error_fatal: bool = setting(values.read_boolean, default=True)
     """False exempts this template's errors from `exit_on_retry_failure`."""
     function_denylist: tuple[str, ...] = setting(values.read_strings, (), aliases=("function_blacklist",))
+    """The template functions to disable. Names may have wildcards, such as `sprig_*`."""
 
     destination: str = setting(values.read_string, "")
+    """The file to write. Required."""
     create_dest_dirs: bool = setting(values.read_boolean, default=True)
+    """Create missing directories at each write."""
     perms: int = setting(agent_values.read_file_mode, 0)
+    """The file's mode; 0 selects that of the existing file, or 0644. Set it and `user` if other users can create files
+    in the directory."""
     user: str = setting(values.read_string, "", aliases=("uid",))
+    """The name or ID of the file's owner; by default that of the existing file."""
     group: str = setting(values.read_string, "", aliases=("gid",))
+    """The name or ID of the file's group; by default that of the existing file."""
     backup: bool = setting(values.read_boolean, default=False)
+    """Keep the previous version as `DESTINATION.bak`."""
     sandbox_path: str = setting(values.read_string, "")
+    """The only directory that the function `file` may read."""
     wait: Wait | None = None
     command: CommandConfig | None = None
 
@@ -158,11 +207,18 @@ class TemplateSettings:
     """The `template_config` block. `watch` and `change_splay` are not in Vault."""
 
     exit_on_retry_failure: bool = setting(values.read_boolean, default=False)
+    """Exit with 1 after a template error, or when a secret or a write has failed more than `num_retries` times."""
     static_secret_render_interval: float = setting(values.read_duration, 300.0)
+    """The polling interval of secrets that are not watched. A modified or deleted destination is also restored at this
+    interval."""
     max_connections_per_host: int = setting(values.read_integer, 10)
+    """The most concurrent requests for secrets; 0 means no limit."""
     lease_renewal_threshold: float = setting(agent_values.read_fraction, 0.9)
+    """The fraction of its TTL after which a non-renewable secret is replaced."""
     watch: bool = setting(values.read_boolean, default=True)
+    """Learn of changes through `sys/watch`; false only polls. Not in Vault."""
     change_splay: float = setting(values.read_duration, 0.0)
+    """Delay commands and restarts by a random time up to this, to spread them over a fleet. Not in Vault."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,10 +226,15 @@ class ExecConfig:
     """The top-level `exec` block: the child process that receives the `env_template` variables."""
 
     command: tuple[str, ...] = setting(agent_values.read_arguments, ())
+    """The program and its arguments. A single string with spaces runs in `sh -c`, unless it is a program's path."""
     restart_on_secret_changes: str = setting(values.read_string, "always")
+    """`always` restarts the program when a variable changes, and `never` does not."""
     restart_stop_signal: signal.Signals = setting(agent_values.read_signal_name, signal.SIGTERM)
+    """The signal that stops the program. SIGKILL follows after 30 seconds."""
     child_process_stdout: str = setting(values.read_string, "")
+    """A file to which the program's standard output is appended."""
     child_process_stderr: str = setting(values.read_string, "")
+    """A file to which the program's standard error is appended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -181,10 +242,15 @@ class PersistConfig:
     """The `persist` block of `cache`."""
 
     type: str = setting(values.read_string, "")
+    """Must be `kubernetes`, usually written as the block's label."""
     path: str = setting(values.read_string, "")
+    """The directory of `strongroom-cache.db`. Use a memory volume. Required."""
     keep_after_import: bool = setting(values.read_boolean, default=False)
+    """Keep the file and continue to update it. Otherwise it is deleted after the import."""
     exit_on_err: bool = setting(values.read_boolean, default=False)
+    """Exit with 1 if the file cannot be imported, instead of starting with a warning and an empty cache."""
     service_account_token_file: str = setting(values.read_string, SERVICE_ACCOUNT_TOKEN_PATH)
+    """The file can be imported only with the token that this file held when it was written."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,9 +258,14 @@ class APIProxyConfig:
     """The `api_proxy` block. Loading moves the older settings of the same names here from `cache`."""
 
     use_auto_auth_token: agent_values.TokenUse = setting(agent_values.read_token_use, "never")
+    """`true` adds the auto-auth token to requests without a token. `force` also replaces the client's token."""
     enforce_consistency: str = setting(values.read_string, "")
+    """`always` sends the `X-Vault-Index` of the latest write with each request. The default is `never`."""
     when_inconsistent: str = setting(values.read_string, "")
+    """After a 412, `retry` repeats the request for two seconds, and `forward` lets a standby forward it to the active
+    node. The default, `fail`, returns the 412."""
     prepend_configured_namespace: bool = setting(values.read_boolean, default=False)
+    """Put the `namespace` of the `vault` block before the request's namespace."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -202,12 +273,19 @@ class CacheConfig:
     """The `cache` block."""
 
     use_auto_auth_token: agent_values.TokenUse = setting(agent_values.read_token_use, "never")
+    """Deprecated: set it in `api_proxy`."""
     enforce_consistency: str = setting(values.read_string, "")
+    """Deprecated: set `never` or `always` in `api_proxy`."""
     when_inconsistent: str = setting(values.read_string, "")
+    """Deprecated: set `fail`, `retry` or `forward` in `api_proxy`."""
     cache_static_secrets: bool = setting(values.read_boolean, default=False)
+    """Cache KV secrets, for as long as the server watches them."""
     disable_caching_dynamic_secrets: bool = setting(values.read_boolean, default=False)
+    """Do not cache logins and leases."""
     static_secret_token_capability_refresh_interval: float = setting(values.read_duration, 300.0)
+    """The maximum age of a cached KV secret."""
     static_secret_token_capability_refresh_behavior: str = setting(values.read_string, "optimistic")
+    """`optimistic` or `pessimistic`, without effect: a KV secret is never served while the server is unreachable."""
     persist: PersistConfig | None = None
 
 
@@ -225,17 +303,26 @@ class AgentConfig:
 
     program: Program = "agent"
     pid_file: str = setting(values.read_string, "")
+    """A file that holds the process ID while the program runs."""
     exit_after_auth: bool = setting(values.read_boolean, default=False)
+    """Exit with 0 once every sink and template is written and the commands have run. No effect with `exec`."""
     disable_idle_connections: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
+    """Has the effect of `disable_keep_alives`."""
     disable_keep_alives: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
-    """Subsets of `auto-auth`, `proxying` and `templating`."""
+    """The parts that use a new connection for each request: `auto-auth`, `proxying` and `templating`."""
 
     log_level: str = setting(values.read_string, "")
+    """`trace`, `debug`, `info`, `warn` or `error`; `info` if not set. SIGHUP reloads it."""
     log_format: str = setting(values.read_string, "")
+    """`standard` or `json`; `standard` if not set."""
     log_file: str = setting(values.read_string, "")
+    """A file that receives the log, in addition to standard error."""
     log_rotate_bytes: int = setting(values.read_size, 0)
+    """Rotate `log_file` at this size; 0 disables the limit."""
     log_rotate_duration: float = setting(values.read_duration, 86_400.0)
+    """Rotate `log_file` at this age; 0 disables the limit."""
     log_rotate_max_files: int = setting(values.read_integer, 0)
+    """The number of rotated files to keep; 0 keeps all, and -1 none."""
 
     vault: VaultConfig = field(default_factory=VaultConfig)
     auto_auth: AutoAuthConfig | None = None

@@ -14,7 +14,7 @@ from strongroom_node.agent.config.schema import (
     Wait,
 )
 from strongroom_node.config import values
-from strongroom_node.config.decode import collect_readers
+from strongroom_node.config.decode import Parameter, build_readers, collect_readers
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue, Position
 
@@ -30,9 +30,11 @@ _FILE_ONLY: Final = frozenset(
     }
 )  # fmt: skip
 _WAIT: Final = {
-    "min": ("min", values.read_duration),
-    "max": ("max", values.read_duration),
-    "enabled": ("enabled", values.read_boolean),
+    "min": Parameter(values.read_duration, "Write the file once its output has not changed for this long."),
+    "max": Parameter(
+        values.read_duration, "Write the file at most this long after the first change; four times `min` by default."
+    ),
+    "enabled": Parameter(values.read_boolean, "False ignores the block."),
 }
 _WAIT_MAX_FACTOR: Final = 4
 """Without `max`, consul-template waits for up to four times `min`."""
@@ -100,7 +102,7 @@ def _decode_wait(body: ObjectValue, report: NoticeCollector) -> Wait | None:
             fields[name] = values.read_duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
     else:
         for block in list_blocks(body, "wait"):
-            fields = decode_strictly(_WAIT, block.body, report)
+            fields = decode_strictly(build_readers(_WAIT), block.body, report)
     if not fields.get("enabled", True) or not fields.get("min"):
         return None
     wait = Wait(fields["min"], fields.get("max") or fields["min"] * _WAIT_MAX_FACTOR)
