@@ -415,6 +415,7 @@ PATHS = (
     ),
     Path(
         "reload/{plugin_name}",
+        fields={"plugin_name": Text("Name of the plugin.")},
         update=_reset_plugin_connections,
         works_on_hold=True,
         help="Reset all connections that use a plugin.",

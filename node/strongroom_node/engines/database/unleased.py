@@ -9,7 +9,7 @@ from strongroom_node.engines.database.plugins.port import UserChange, UserRemova
 from strongroom_node.engines.database.records import build_user_key, delete_user_entries
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS
+from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -75,10 +75,12 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
     return None
 
 
+_CONNECTION = {"connection": Text("Name of the connection.")}
+
 PATHS = (
     Path(
         "unleased/{connection}",
-        fields=PAGE_FIELDS,
+        fields={**_CONNECTION, **PAGE_FIELDS},
         list=_list,
         where=Where.ACTIVE,
         help="List database users that this mount created and that have no lease.",
@@ -86,6 +88,7 @@ PATHS = (
     ),
     Path(
         "unleased/{connection}/{name+}",
+        fields={**_CONNECTION, "name": Text("Name of the database user.")},
         delete=_remove_unleased_user,
         help="Revoke a user that has no lease.",
         title="Revoke a user",

@@ -122,5 +122,10 @@ PATHS = (
         help="Hash a text as an audit device does, to find it in its log.",
     ),
     Path("audit-chains", list=list_chains, help="List the audit chains that have an anchor."),
-    Path("audit-chains/{chain}", read=read_chain_anchors, help="Read the anchors of a chain, to verify a log."),
+    Path(
+        "audit-chains/{chain}",
+        fields={"chain": Text("ID of the chain, as in its records.")},
+        read=read_chain_anchors,
+        help="Read the anchors of a chain, to verify a log.",
+    ),
 )

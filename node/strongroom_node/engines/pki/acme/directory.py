@@ -169,6 +169,13 @@ _CONFIG: Final[dict[str, Field]] = {
         "CIDR blocks that validation may connect to even if they are loopback or link-local."
     ),
 }
+_IDENTIFIERS: Final = {
+    "auth_id": Text("ID of the authorization."),
+    "challenge_type": Text("Type of the challenge, such as `http-01`."),
+    "kid": Text("ID of the account."),
+    "order_id": Text("ID of the order."),
+}
+_CERTIFICATE: Final = {"certificate": Text("The certificate's identifier, as RFC 9773 defines it.")}
 
 
 def _build_paths() -> Iterator[Path]:
@@ -207,12 +214,14 @@ def _build_paths() -> Iterator[Path]:
             f"{prefix}renewal-info/{{certificate}}",
             read=revocation.renewal_info,
             help="Read a certificate's renewal information (ARI).",
-            **unauthenticated_options,
+            fields={**fields, **_CERTIFICATE},
+            unauthenticated=True,
         )
         for pattern, handler in handlers.items():
+            identifiers = {name: field for name, field in _IDENTIFIERS.items() if f"{{{name}}}" in pattern}
             yield Path(
                 prefix + pattern,
-                fields={**_SIGNED, **fields},
+                fields={**_SIGNED, **fields, **identifiers},
                 update=handler,
                 unauthenticated=True,
                 where=Where.USUAL,
@@ -237,7 +246,13 @@ PATHS = (
         help="List external account bindings.",
         title="External account bindings",
     ),
-    Path("eab/{name}", delete=BINDINGS.delete, help="Delete an external account binding.", title="Delete a binding"),
+    Path(
+        "eab/{name}",
+        fields={"name": Text("ID of the binding.")},
+        delete=BINDINGS.delete,
+        help="Delete an external account binding.",
+        title="Delete a binding",
+    ),
     *management.PATHS,
     *_build_paths(),
 )

@@ -219,7 +219,7 @@ PATHS = (
     Path("keys", fields=PAGE_FIELDS, list=list_keys, help="List the keys."),
     Path(
         "keys/generate/{exported}",
-        fields=KEY_FIELDS,
+        fields={"exported": Text("`internal`, `exported` to return the private key once, or `kms`."), **KEY_FIELDS},
         update=generate,
         response_fields=responses.NEW_KEY,
         help="Generate a key, or with `kms` add an external one.",
