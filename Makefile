@@ -14,6 +14,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 RUNS := $(VENV)/.runs
 READY := $(VENV)/.ready
+SITE_READY := $(VENV)/.site
 UV := .cache/uv/bin/uv
 SHARED ?= ../shared
 TESTS ?= tests
@@ -59,6 +60,10 @@ $(READY): $(RUNS) requirements/dev.lock
 	@printf '  to develop:'; $(INSTALL) requirements/dev.lock --no-compile | $(SHOW)
 	@touch $(READY)
 
+$(SITE_READY): $(RUNS) requirements/site.lock
+	@printf '  to build the manual:'; $(INSTALL) requirements/site.lock --no-compile | $(SHOW)
+	@touch $(SITE_READY)
+
 .PHONY: install
 install: $(READY) ## Create the environment in .venv (other targets do this when needed)
 
@@ -71,7 +76,8 @@ lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	$(UV) export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
 	$(UV) export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
 	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
-	$(UV) export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
+	$(UV) export --quiet --frozen --all-groups --no-group site $(EXPORT) --output-file requirements/dev.lock
+	.cache/uv/bin/uv export --quiet --frozen --only-group site $(EXPORT) --output-file requirements/site.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
 
@@ -208,9 +214,13 @@ fmt: $(READY) ## Format the code and fix what can be fixed
 	@$(BIN)/ruff format .
 	@$(BIN)/ruff check --fix --quiet .
 
+.PHONY: site
+site: $(SITE_READY) ## Build the manual in build/site and check its links; `make docs` regenerates its references
+	@$(BIN)/python -m docs.generator site
+
 .PHONY: docs
-docs: $(READY) ## Generate the CLI and configuration references in docs/reference
-	@$(BIN)/python docs/generate.py
+docs: $(RUNS)
+	@$(BIN)/python -m docs.generator
 
 .PHONY: lint
 lint: $(READY)

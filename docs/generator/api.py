@@ -1,0 +1,150 @@
+"""The API reference: one page for `sys/` and for each engine and auth method, from their path declarations.
+
+These pages exist only in the site, because they are large and change with every field.
+"""
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from docs.generator.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
+from strongroom_node.auth import registry as auth_methods
+from strongroom_node.engines import identity, kv
+from strongroom_node.engines import registry as engines
+from strongroom_node.sdk.fields import Field, Placeholder, Unsupported
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation
+from strongroom_node.system import paths as system
+from strongroom_node.system.openapi import direct
+from strongroom_node.tokens import engine as tokens
+
+METHODS = {
+    Operation.READ: "GET",
+    Operation.HEAD: "HEAD",
+    Operation.LIST: "LIST",
+    Operation.SCAN: "SCAN",
+    Operation.UPDATE: "POST",
+    Operation.PATCH: "PATCH",
+    Operation.DELETE: "DELETE",
+}
+TYPES = {"seconds": "duration", "unix-time": "Unix time", "array": "list", "boolean": "bool", "object": "map"}
+
+
+class API(NamedTuple):
+    """The paths of one type of mount. `name` is its page, and `guide` the handwritten page below `reference/`."""
+
+    name: str
+    title: str
+    mount: str
+    paths: Sequence[Path]
+    guide: str = ""
+
+
+def list_apis() -> list[API]:
+    """List the APIs of all built-in mount types."""
+    secrets = [
+        API("secrets-identity", "identity secrets engine", "identity/", identity.PATHS, "engines/identity.md"),
+        API("secrets-kv-v1", "kv version 1 secrets engine", "kv/", kv.v1.PATHS, "engines/kv.md"),
+        API("secrets-kv-v2", "kv version 2 secrets engine", "secret/", kv._VERSIONED_PATHS, "engines/kv.md"),
+    ]
+    for name in engines.BUILTIN.keys() - {"kv"}:
+        paths = engines.load_engine_type(name).paths
+        secrets.append(API(f"secrets-{name}", f"{name} secrets engine", f"{name}/", paths, f"engines/{name}.md"))
+    auth = [API("auth-token", "token auth method", "auth/token/", tokens.PATHS)]
+    for name in auth_methods.BUILTIN.keys() - {"oidc"}:  # another name of jwt
+        paths = auth_methods.load_auth_method(name).paths
+        auth.append(API(f"auth-{name}", f"{name} auth method", f"auth/{name}/", paths, f"auth/{name}.md"))
+    return [API("sys", "sys", "sys/", (*direct.PATHS, *system.PATHS)), *sorted(secrets), *sorted(auth)]
+
+
+def check_descriptions(api: API) -> None:
+    """Raise ManualInvalid if a path, or a field of its request or response, has no description."""
+    undescribed = []
+    for path in api.paths:
+        # A catch-all path cannot declare its placeholder, because a secret may have a key of that name.
+        fields = path.fields if path.pattern == "{path*}" else path.all_fields
+        names = [name for name, field in (*fields.items(), *path.response_fields.items()) if not field.description]
+        if names or not path.help:
+            undescribed.append(f"{api.mount}{path.pattern}: {', '.join(names) or 'help'}")
+    if undescribed:
+        raise ManualInvalid("\n  ".join(("these paths or fields have no description:", *undescribed)))
+
+
+def format_field(name: str, field: Field, location: str = "") -> tuple[str, str, str]:
+    """Return the cells of a field. `location` is a sentence that says where a request carries it."""
+    kind = field.schema.get("format") or field.schema.get("type", "any")
+    description = escape_text(field.description).removesuffix(".") + "."
+    if isinstance(field, Placeholder):
+        return f"`{name}`", "", f"{'Not supported' if isinstance(field, Unsupported) else 'Ignored'}: {description}"
+    choices = [choice for choice in field.choices or field.options if choice != ""]
+    default = field.default
+    if kind == "seconds" and isinstance(default, (int, float)):
+        default = f"{default:.0f}s"
+    sentences = (
+        description,
+        location,
+        field.deprecated and "Deprecated.",
+        any(f"`{choice}`" not in description for choice in choices) and f"Values: {format_names(choices)}.",
+        default not in (None, "", [], (), {})
+        and f"Default: `{default if isinstance(default, str) else json.dumps(default)}`.",
+    )
+    return f"`{name}`", TYPES.get(kind, kind), " ".join(filter(None, sentences))
+
+
+def format_request(path: Path) -> str:
+    """Format the fields of a request: those in the URL, then the required ones, then the rest by name."""
+    rows = []
+    for name, field in path.fields.items():
+        is_capture = name in path.captures
+        location = "In the URL." if is_capture else ("**Required.** " * field.required + "In the query." * field.query)
+        rank = (not is_capture, not field.required, isinstance(field, Placeholder))
+        rows.append((rank, format_field(name, field, location.strip())))
+    return format_table(("Field", "Type", "Meaning"), (row for _, row in sorted(rows))) if rows else ""
+
+
+def format_response(fields: Mapping[str, Field]) -> str:
+    """Format the fields of a response."""
+    rows = [(*format_field(name, field)[:2], escape_text(field.description)) for name, field in sorted(fields.items())]
+    return format_table(("Response field", "Type", "Meaning"), rows) if rows else ""
+
+
+def describe_path(api: API, path: Path) -> Iterator[str]:
+    """Yield the paragraphs about one declaration."""
+    methods = format_names(method for operation, method in METHODS.items() if path.handler(operation))
+    notes = (
+        path.unauthenticated and "Needs no token.",
+        path.any_token and "Needs a token, but no policy.",
+        path.sudo and "Needs `sudo`.",
+        path.exists and "A write needs `create` if the item is new, and otherwise `update`.",
+        path.arbitrary and "Accepts any fields.",
+        api.name == "sys" and not path.in_namespaces and path not in direct.PATHS and "Only in the root namespace.",
+    )
+    yield f"{methods}: {escape_text(path.help)} {' '.join(filter(None, notes))}".strip()
+    yield escape_text(path.description)
+    yield format_request(path)
+    if path.setting:
+        yield "A read returns these fields, except secrets."
+    yield format_response(
+        {name: field for name, field in path.response_fields.items() if not (path.setting and name in path.fields)}
+    )
+
+
+def group_by_url(api: API) -> Iterable[tuple[str, list[Path]]]:
+    """Return the declarations of each URL, in alphabetical order."""
+    paths_by_url: dict[str, list[Path]] = {}
+    for path in api.paths:
+        paths_by_url.setdefault(api.mount + re.sub(r"[+*]\}", "}", path.pattern), []).append(path)
+    return sorted(paths_by_url.items())
+
+
+def build_api_page(api: API) -> str:
+    """Return the page of one API. Raises ManualInvalid."""
+    check_descriptions(api)
+    guide = f" The [guide](../{api.guide}) has examples and the differences from Vault." if api.guide else ""
+    paragraphs = [f"# API: {api.title}", f"These paths are below `/v1/`; see [how to call them](README.md).{guide}"]
+    for url, paths in group_by_url(api):
+        paragraphs.append(f"## `{url}`")
+        for path in paths:
+            paragraphs += describe_path(api, path)
+    return join_paragraphs(paragraphs)

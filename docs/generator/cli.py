@@ -1,0 +1,73 @@
+"""The CLI reference, from the declarations of commands and flags."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+
+from docs.generator.markdown import format_table
+from strongroom_client.settings import TIMEOUT_SECONDS_DEFAULT
+from strongroom_node.cli.command import Command, CommandGroup
+from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.help import _format_flag_help, _format_value_hint
+from strongroom_node.cli.http_flags import HTTP_FLAGS
+from strongroom_node.cli.lookup import load_command
+from strongroom_node.cli.tree import COMMANDS, CommandNode
+
+# These variables have no flag, and so no declaration.
+CLI_VARIABLES = {
+    "VAULT_AUTH_GITHUB_TOKEN": "The token for `login -method=github`. It has no `BAO_` form.",
+    "VAULT_CACERT_BYTES": "CA certificates as PEM text.",
+    "VAULT_CLIENT_TIMEOUT": f"The request timeout; {TIMEOUT_SECONDS_DEFAULT:g}s by default.",
+    "VAULT_CONFIG_PATH": "The file that sets `token_helper`; `~/.vault` by default. For `server`, a default `-config`.",
+    "VAULT_HTTP_PROXY": "The proxy, if `VAULT_PROXY_ADDR` is not set.",
+    "VAULT_LOCAL_CONFIG": "Configuration text for `server`, read before the files.",
+    "VAULT_MAX_RETRIES": "The number of retries; 0 by default.",
+    "VAULT_PROXY_ADDR": "The proxy. It takes precedence over `HTTPS_PROXY` and `HTTP_PROXY`.",
+    "VAULT_SECONDARY_TOKEN": "The token that `replication link` sends to the secondary.",
+    "VAULT_TOKEN": "The token. It takes precedence over the one that `login` stored.",
+    "VAULT_TOKEN_PATH": "The file in which `login` stores the token; `~/.vault-token` by default.",
+}
+
+
+def walk_commands(nodes: Mapping[str, CommandNode], prefix: str = "") -> Iterator[tuple[str, str, Command]]:
+    """Yield the full name, summary and declaration of every command, in alphabetical order."""
+    for name, node in sorted(nodes.items()):
+        if not isinstance(node, CommandGroup):
+            yield prefix + name, node.summary, load_command(node)
+        yield from walk_commands(node.children, f"{prefix}{name} ")
+
+
+def format_flags(flags: Iterable[Flag]) -> str:
+    """Format the flags that `-h` shows, with the same descriptions."""
+    rows = [
+        (f"`-{flag.name}{_format_value_hint(flag)}`", re.sub(r"([<*])", r"\\\1", _format_flag_help(flag)))
+        for flag in sorted(flags)
+        if not flag.is_hidden
+    ]
+    return format_table(("Flag", "Description"), rows) if rows else ""
+
+
+def build_cli_page() -> Iterator[str]:
+    """Yield the paragraphs of the CLI reference."""
+    commands = list(walk_commands(COMMANDS))
+    variables = dict(CLI_VARIABLES)
+    for flag in (*HTTP_FLAGS, *(flag for _, _, command in commands for flag in command.flags)):
+        for name in re.findall(r"VAULT_\w+(?= environment variable)", _format_flag_help(flag)):
+            variables.setdefault(name, f"The default of `-{flag.name}`.")
+
+    yield "# CLI reference"
+    yield "Run `strongroom COMMAND -h` for a longer description. Flags can come before or after the arguments."
+    yield ", ".join(f"[{name}](#{name})" for name in sorted(COMMANDS))
+    yield "## Global flags"
+    yield "Every command that calls a server takes these flags."
+    yield format_flags(HTTP_FLAGS)
+    yield "## Environment variables"
+    yield "A flag takes precedence over its variable, and `BAO_NAME` over `VAULT_NAME`."
+    yield format_table(("Variable", "Meaning"), ((f"`{name}`", text) for name, text in sorted(variables.items())))
+    yield "The server's variables are in the [configuration reference](configuration.md)."
+    for top, node in sorted(COMMANDS.items()):
+        yield f"## {top}"
+        for name, summary, command in walk_commands({top: node}):
+            if name != top:
+                yield f"### {name}"
+            yield f"{summary}: `{f'strongroom {name} {command.usage}'.strip()}`"
+            yield format_flags(command.flags)
