@@ -7,11 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from strongroom_node.cli.manual_links import list_manual_files
+
 pytestmark = pytest.mark.integration
 
 PROJECT = Path(__file__).resolve().parents[2]
 PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node", "strongroom_client"}
 DEPLOY = "strongroom_node/deploy/"
+DOCS = "strongroom_node/docs/"
+SITE = "strongroom_node/site/"
 MODULES_MAX = 125
 """Includes the standard library's modules, which are the majority."""
 SERVER_SIDE = (
@@ -56,7 +60,7 @@ def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None
     names = wheel.namelist()
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
-    inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith(DEPLOY)]
+    inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith((DEPLOY, DOCS, SITE))]
     ui = PROJECT / "node" / "strongroom_node" / "ui"
     data_files = {f"strongroom_node/engines/gcp/{name}.txt" for name in ("resource_types", "regional_hosts")}
     ui_files = {f"strongroom_node/ui/{path.relative_to(ui)}" for path in ui.rglob("*") if path.is_file()}
@@ -76,6 +80,13 @@ def test_wheel_holds_every_module_of_the_tree(wheel: zipfile.ZipFile) -> None:
 def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
     in_tree = {path.relative_to(PROJECT / "deploy") for path in (PROJECT / "deploy").rglob("*") if path.is_file()}
     assert {Path(name.removeprefix(DEPLOY)) for name in wheel.namelist() if name.startswith(DEPLOY)} == in_tree
+
+
+def test_wheel_holds_the_pages_of_the_manual_and_its_site_if_that_was_built(wheel: zipfile.ZipFile) -> None:
+    site = PROJECT / "build" / "site"
+    expected = {f"{DOCS}{path.relative_to(PROJECT / 'docs')}" for path in list_manual_files(PROJECT / "docs")}
+    expected |= {f"{SITE}{path.relative_to(site)}" for path in site.rglob("*") if path.is_file()}
+    assert {name for name in wheel.namelist() if name.startswith((DOCS, SITE))} == expected
 
 
 def test_the_web_ui_loads_from_the_wheel(wheel: zipfile.ZipFile, tmp_path: Path) -> None:

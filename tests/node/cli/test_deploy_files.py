@@ -1,12 +1,18 @@
 """`deploy-files` writes the files of `deploy/` and overwrites nothing."""
 
 import os
+import re
 
 from support.harness.manual import PROJECT
 
 
 def read_tree(root):
-    files = (path for path in root.rglob("*") if path.is_file())
+    """Read the files that are copied unchanged."""
+    files = (
+        path
+        for path in root.rglob("*")
+        if path.is_file() and path.suffix != ".md" and "docs" not in path.relative_to(root).parts
+    )
     return {path.relative_to(root): (path.read_bytes(), os.access(path, os.X_OK)) for path in files}
 
 
@@ -14,6 +20,18 @@ def test_the_files_go_to_deploy_by_default(strongroom, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert strongroom("deploy-files").code == 0
     assert read_tree(tmp_path / "deploy") == read_tree(PROJECT / "deploy")
+
+
+def test_runbooks_and_the_manual_link_only_to_files_that_were_written(strongroom, tmp_path):
+    assert strongroom("deploy-files", str(tmp_path)).code == 0
+    assert "](../docs/operations/" in (tmp_path / "runbooks/README.md").read_text()
+    assert {path.name for path in (tmp_path / "runbooks").iterdir()} == set(os.listdir(PROJECT / "deploy/runbooks"))
+    targets = {
+        (page.parent / link).resolve()
+        for page in tmp_path.rglob("*.md")
+        for link in re.findall(r"\]\(([^)#:\s]+)[)#]", page.read_text())
+    }
+    assert not [target for target in targets if not (target.exists() and target.is_relative_to(tmp_path))]
 
 
 def test_a_directory_with_files_is_left_unchanged(strongroom, tmp_path):

@@ -1,4 +1,4 @@
-"""`deploy-files`: write the deployment files that come with the package."""
+"""`deploy-files`: write the deployment files and the manual's pages that come with the package."""
 
 import shutil
 from pathlib import Path
@@ -7,19 +7,33 @@ from typing import Final
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed
+from strongroom_node.cli.manual_links import list_manual_files, relocate_links
 
 _PACKAGE: Final = Path(__file__).resolve().parents[2]
-_SOURCES: Final = (_PACKAGE / "deploy", _PACKAGE.parents[1] / "deploy")
-"""The location of the files in an installed package, and in a checkout."""
+_ROOTS: Final = (_PACKAGE, _PACKAGE.parents[1])
+"""The parent of `deploy/` and `docs/` in an installed package, and in a checkout."""
+
+
+def _copy_files(root: Path, target: Path) -> None:
+    """Copy `deploy/` to `target`, and the manual that its runbooks link to into `target/docs`."""
+    shutil.copytree(root / "deploy", target, copy_function=shutil.copy, dirs_exist_ok=True)
+    destinations = {path: target / path.relative_to(root / "deploy") for path in (root / "deploy").rglob("*")}
+    for path in list_manual_files(root / "docs"):
+        destinations[path] = target / path.relative_to(root)
+        destinations[path].parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, destinations[path])
+    for path, destination in destinations.items():
+        if path.suffix == ".md":
+            destination.write_text(relocate_links(path, destinations, root), "utf-8")
 
 
 def _write_files(context: Context) -> int:
     target = Path(context.arguments[0] if context.arguments else "deploy")
-    source = next((path for path in _SOURCES if path.is_dir()), _SOURCES[0])
+    root = next((path for path in _ROOTS if (path / "deploy").is_dir()), _PACKAGE)
     try:
         if target.exists() and any(target.iterdir()):
             raise CommandFailed(f'Error writing the deployment files: "{target}" is not empty', USAGE_ERROR)
-        shutil.copytree(source, target, copy_function=shutil.copy, dirs_exist_ok=True)
+        _copy_files(root, target)
     except OSError as error:
         raise CommandFailed(f"Error writing the deployment files: {error}", USAGE_ERROR) from None
     context.streams.print_line(f"Success! Wrote the deployment files to {target}. Start with {target / 'README.md'}.")
@@ -29,7 +43,7 @@ def _write_files(context: Context) -> int:
 DEPLOY_FILES: Final = Command(
     "[DIRECTORY]",
     'Writes this version\'s deployment files to a new or empty directory, by default "deploy": systemd units,\n'
-    "configurations for load balancers, Helm and Prometheus, and the runbooks.",
+    "configurations for load balancers, Helm and Prometheus, the runbooks, and the manual in docs/.",
     _write_files,
     arguments_max=1,
     has_client=False,
