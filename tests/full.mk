@@ -117,6 +117,10 @@ full-sync: $(READY) ## Sync 200 changes of 50 secrets to three fake clouds, thro
 full-templates: $(READY) ## Compare every template error with OpenBao's agent, in one run for each (a minute)
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_agent_templates.py
 
+.PHONY: full-site
+full-site: $(READY) site ## Build the manual's site, and search it from a file and from a server (needs Chromium)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/site
+
 .PHONY: full-tutorials
 full-tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_node.core.components import Components
+from strongroom_node.http import manual
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.response import EncodedResponse
@@ -32,6 +33,9 @@ _NOT_FOUND: Final = EncodedResponse(404, encode_error_body(()))
 _DISABLED: Final = EncodedResponse(
     404, encode_error_body(("the web UI is disabled; set `ui = true` in the configuration",))
 )
+_NO_MANUAL: Final = EncodedResponse(
+    404, encode_error_body(("this installation lacks the manual's site; `strongroom deploy-files` writes its pages",))
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +45,7 @@ class Assets:
     uncompressed: Mapping[str, EncodedResponse]
     compressed: Mapping[str, EncodedResponse]
     headers: Mapping[str, str]
+    manual_site: Path | None
 
 
 @cache
@@ -51,6 +56,8 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
     page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
     if disable_session_storage:
         page = page.replace("<title>", '<meta name="disable-session-storage">\n<title>', 1)
+    if manual_site := manual.find_site():
+        page = page.replace("<title>", '<meta name="manual">\n<title>', 1)
     uncompressed = dict.fromkeys(
         (ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8")
     )
@@ -68,7 +75,7 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
         "Referrer-Policy": "no-referrer",
         "Vary": "Accept-Encoding",
     }
-    return Assets(uncompressed, compressed, headers)
+    return Assets(uncompressed, compressed, headers, manual_site)
 
 
 def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
@@ -79,6 +86,8 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
     if assets is None:
         return _DISABLED
     headers = dict(assets.headers)
+    if _is_manual(target[0]):
+        headers[_CSP] = manual.POLICY
     if not components.barrier.is_sealed:
         builtin_names = {name.lower(): name for name in headers}
         for name, values in components.settings.read("ui-headers").items():
@@ -88,10 +97,19 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
     return _select_response(assets, head, target[0]).with_headers(headers)
 
 
+def _is_manual(path: str) -> bool:
+    return f"{path}/".startswith(manual.ROOT)
+
+
 def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedResponse:
     if head.method not in {"GET", "HEAD"}:
         return _NOT_FOUND
     if path in {"/", "/ui"}:
         return EncodedResponse(307, headers={"Location": ROOT})
-    files = assets.compressed if _GZIP.search(head.headers.get("Accept-Encoding", "")) else assets.uncompressed
+    accepts_gzip = _GZIP.search(head.headers.get("Accept-Encoding", "")) is not None
+    if _is_manual(path):
+        if assets.manual_site is None:
+            return _NO_MANUAL
+        return manual.serve_manual(assets.manual_site, path, accepts_gzip=accepts_gzip) or _NOT_FOUND
+    files = assets.compressed if accepts_gzip else assets.uncompressed
     return files.get(ROOT if _VAULT_PAGE.fullmatch(path) else path, _NOT_FOUND)

@@ -9,6 +9,7 @@ import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
 import { clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast } from "./components/status.js";
 import { TopBar } from "./components/topbar.js";
+import { ManualLink } from "./manual.js";
 import { findPage, listPermitted, PAGES } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
 import { currentNamespace, currentRoute } from "./router.js";
@@ -75,7 +76,7 @@ export async function openShell(signal) {
 			TopBar({
 				isMenuOpen: state.isMenuOpen,
 				toggleMenu: () => (state.isMenuOpen = !state.isMenuOpen),
-				widgets: state.widgets,
+				widgets: [...state.widgets, () => ManualLink(state.id, currentRoute().path)],
 			}),
 			Sidebar({
 				path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"),

@@ -7,8 +7,11 @@ import re
 
 import pytest
 from support.harness.edge import edge, message
+from support.harness.manual import PROJECT
 from support.harness.node import running_node
 
+from strongroom_node.auth import registry as auth_methods
+from strongroom_node.engines import registry as engines
 from strongroom_node.http import ui
 from strongroom_node.http.settings import CORSSettings
 
@@ -53,6 +56,28 @@ async def test_the_page_says_whether_session_storage_is_disabled(is_disabled):
     async with edge(ui=True, disable_ui_session_storage=is_disabled) as node:
         page = (await (await node.connect()).get("/ui/")).body
         assert (b'<meta name="disable-session-storage">' in page) == is_disabled
+
+
+def read_manual_table(name):
+    table = re.search(rf"const {name} = \{{(.*?)\}};", (ui.DIRECTORY / "manual.js").read_text(), re.DOTALL)[1]
+    return dict(re.findall(r'"?([\w/-]+)"?: "(.+?)"', table))
+
+
+def test_every_page_and_mount_type_links_to_a_page_of_the_manual():
+    by_page = read_manual_table("BY_PAGE")
+    by_mount = read_manual_table("BY_MOUNT")
+    page_ids = re.findall(r'\bid: "(.+?)"', (ui.DIRECTORY / "pages/registry.js").read_text())
+    assert set(by_page) == set(page_ids), "update BY_PAGE in ui/manual.js"
+    assert set(by_mount) >= {
+        *engines.BUILTIN,
+        *engines.LEGACY_TYPES,
+        *(f"auth/{name}" for name in auth_methods.BUILTIN),
+    }
+    for target in {*by_page.values(), *by_mount.values()} - {"reference/api/sys"}:  # only the site has the API pages
+        name, _, anchor = target.partition("#")
+        text = (PROJECT / "docs" / f"{re.sub('index$', 'README', name)}.md").read_text()
+        headings = re.findall(r"(?m)^#+ (.+)", text.lower())
+        assert anchor in {"", *(re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings)}, target
 
 
 def collect_imports(module, *, has_dynamic=False, loaded=frozenset()):

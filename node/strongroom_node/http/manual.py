@@ -1,0 +1,65 @@
+"""Serve the manual's site below `/ui/manual/`, if the installation has one. Nothing is read before it is requested."""
+
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from strongroom_node.sdk.response import EncodedResponse
+
+ROOT: Final = "/ui/manual/"
+
+_PACKAGE: Final = Path(__file__).resolve().parents[1]
+DIRECTORIES: Final = (_PACKAGE / "site", _PACKAGE.parents[1] / "build" / "site")
+"""The location of the site in an installed package, and in a checkout."""
+
+_CONTENT_TYPES: Final = {
+    ".css": "text/css; charset=utf-8",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".json": "application/json",
+    ".png": "image/png",
+    ".svg": "image/svg+xml",
+}
+POLICY: Final = (
+    "sandbox allow-scripts allow-popups allow-popups-to-escape-sandbox; default-src 'none'; script-src 'self'; "
+    "style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; worker-src blob:; form-action 'none'; "
+    "frame-ancestors 'none'; base-uri 'none'"
+)
+"""The theme's scripts are not ours. Without `sandbox`, they would share the UI's origin and could read its token."""
+_HEADERS: Final = {"Access-Control-Allow-Origin": "*"}
+"""A sandboxed page has no origin, so it needs this to load the search index. All files are public."""
+
+
+def find_site() -> Path | None:
+    """Return the directory of the site, or None if it was not built."""
+    return next((directory for directory in DIRECTORIES if (directory / "index.html").is_file()), None)
+
+
+def serve_manual(site: Path, path: str, *, accepts_gzip: bool) -> EncodedResponse | None:
+    """Return the response for a URL path at or below `ROOT`, or None if there is no such file."""
+    if f"{path}/" == ROOT:
+        return EncodedResponse(307, headers={"Location": ROOT})
+    # The path only selects one of the listed files. Joining it to the directory would allow path traversal.
+    files = _list_files(site)
+    name = path.removeprefix(ROOT) or "index.html"
+    if name not in files or files[name].suffix not in _CONTENT_TYPES:
+        return None
+    compressed = files.get(f"{name}.gz") if accepts_gzip else None
+    try:
+        body = _read_file(compressed or files[name])
+    except OSError:  # the package was replaced on disk
+        return None
+    headers = {**_HEADERS, "Content-Encoding": "gzip"} if compressed else _HEADERS
+    return EncodedResponse(200, body, _CONTENT_TYPES[files[name].suffix], headers)
+
+
+@cache
+def _list_files(site: Path) -> Mapping[str, Path]:
+    return {path.relative_to(site).as_posix(): path for path in site.rglob("*")}
+
+
+@cache
+def _read_file(path: Path) -> bytes:
+    """Read a file once. The site's size, about 13 MB, limits the cache."""
+    return path.read_bytes()

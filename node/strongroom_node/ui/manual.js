@@ -1,0 +1,73 @@
+// The page of the manual that explains each page of the UI. A value is a path below docs/, without `.md`.
+
+import { findMount } from "./catalog.js";
+import { Button } from "./components/basics.js";
+
+/** By the page's ID in pages/registry.js. */
+const BY_PAGE = {
+	audit: "operations/access-tools#who-accessed-a-secret",
+	"auth-methods": "reference/auth/index",
+	backups: "operations/backup-and-restore",
+	certificates: "reference/engines/pki",
+	cluster: "operations/nodes",
+	denied: "operations/access-tools#why-is-a-request-denied",
+	enable: "reference/engines/index",
+	engines: "reference/engines/index",
+	generic: "reference/plugins",
+	home: "index",
+	identity: "reference/engines/identity",
+	kv: "reference/engines/kv",
+	leases: "operations/usage-tools#which-application-holds-these-leases",
+	"mount-settings": "operations/web-ui",
+	pki: "reference/engines/pki",
+	policies: "policies",
+	search: "operations/secret-tools#find-a-secret",
+	share: "operations/web-ui",
+	tools: "reference/api/sys",
+};
+
+/** By mount type, for the pages that several types share. Any other type is a plugin. */
+const BY_MOUNT = {
+	"auth/approle": "reference/auth/approle",
+	"auth/aws": "reference/auth/aws",
+	"auth/azure": "reference/auth/azure",
+	"auth/cert": "reference/auth/cert",
+	"auth/gcp": "reference/auth/gcp",
+	"auth/github": "reference/auth/github",
+	"auth/jwt": "reference/auth/jwt",
+	"auth/kubernetes": "reference/auth/kubernetes",
+	"auth/ldap": "reference/auth/ldap",
+	"auth/oidc": "reference/auth/jwt",
+	"auth/okta": "reference/auth/okta",
+	"auth/radius": "reference/auth/radius",
+	"auth/token": "concepts/tokens-and-leases",
+	"auth/userpass": "reference/auth/userpass",
+	aws: "reference/engines/aws",
+	azure: "reference/engines/azure",
+	consul: "reference/engines/consul",
+	cubbyhole: "reference/engines/cubbyhole",
+	database: "reference/engines/database",
+	gcp: "reference/engines/gcp",
+	generic: "reference/engines/kv",
+	identity: "reference/engines/identity",
+	kubernetes: "reference/engines/kubernetes",
+	kv: "reference/engines/kv",
+	ldap: "reference/engines/ldap",
+	nomad: "reference/engines/nomad",
+	openldap: "reference/engines/ldap",
+	pki: "reference/engines/pki",
+	rabbitmq: "reference/engines/rabbitmq",
+	ssh: "reference/engines/ssh",
+	system: "reference/api/sys",
+	totp: "reference/engines/totp",
+	transit: "reference/engines/transit",
+};
+
+/** Draw the link from a page to the manual, if the server has one. */
+export function ManualLink(pageID, path) {
+	if (!document.querySelector('meta[name="manual"]')) return null;
+	const mount = ["generic", "kv"].includes(pageID) && findMount(path);
+	const type = mount && `${path.startsWith("auth/") ? "auth/" : ""}${mount.type}`;
+	const href = `/ui/manual/${(BY_MOUNT[type] ?? BY_PAGE[pageID] ?? "index").replace(/#|$/, ".html$&")}`;
+	return Button({ kind: "quiet", icon: "help", label: "Manual", href, target: "_blank", rel: "noopener" });
+}
