@@ -1,5 +1,6 @@
 """Logins that require MFA, from the auth method's response to the token."""
 
+import asyncio
 import base64
 
 import pytest
@@ -139,6 +140,119 @@ async def test_a_stolen_token_does_not_replace_the_second_factor(node, mfa):
     assert response.data is None
     assert response.warnings == ['Entity already has a secret for MFA method "phone"']
     assert (await log_in_with_header(node, f"phone:{authenticator.passcode(steps=1)}")).client_token
+
+
+TOTP = "identity/mfa/method/totp"
+
+
+async def log_in_for_self_service(node, method, authenticator):
+    await node.policy("self", f'path "{TOTP}/+" {{ capabilities = ["read", "update"] }}')
+    return await log_in_with_header(node, f"{method}:{authenticator.passcode(steps=-1)}", token={"policies": ["self"]})
+
+
+def verify(node, path, auth, method, passcode):
+    """Send a passcode of the entity of `auth` to `verify` or `admin-verify`."""
+    fields = {"entity_id": auth.entity_id} if path == "admin-verify" else {}
+    return node.request("update", f"{TOTP}/{path}", auth.client_token, method_id=method, passcode=passcode, **fields)
+
+
+@pytest.mark.parametrize("path", ["verify", "admin-verify"])
+async def test_verifications_and_logins_share_the_used_passcodes(node, mfa, path):
+    method, authenticator = mfa
+    auth = await log_in_for_self_service(node, method, authenticator)
+    with pytest.raises(BadRequest, match="already used"):
+        await verify(node, path, auth, method, authenticator.passcode(steps=-1))
+    pending_login = await log_in(node, alias="ann")
+    assert await verify(node, path, auth, method, authenticator.passcode()) is None
+    with pytest.raises(BadRequest, match="already used"):
+        await verify(node, path, auth, method, authenticator.passcode())
+    with pytest.raises(PermissionDenied, match="already used"):
+        await validate(node, pending_login, **{method: [authenticator.passcode()]})
+    assert not (await log_in(node, alias="ann")).client_token
+
+
+@pytest.mark.parametrize("path", ["verify", "admin-verify"])
+async def test_verifications_and_logins_share_the_attempt_limit(node, mfa, path):
+    method, authenticator = mfa
+    auth = await log_in_for_self_service(node, method, authenticator)
+    with pytest.raises(PermissionDenied, match="not supplied or incorrect"):
+        await validate(node, await log_in(node, alias="ann"), **{method: ["1"]})
+    for passcode in ("1", " ", "\u0661" * 6, authenticator.passcode(steps=2)):
+        with pytest.raises(BadRequest, match="not supplied or incorrect"):
+            await verify(node, path, auth, method, passcode)
+    with pytest.raises(BadRequest, match="maximum MFA validation attempts"):
+        await verify(node, path, auth, method, authenticator.passcode())
+    with pytest.raises(PermissionDenied, match="maximum MFA validation attempts"):
+        await validate(node, await log_in(node, alias="ann"), **{method: [authenticator.passcode()]})
+
+
+async def test_concurrent_verifications_accept_a_passcode_once(node, mfa):
+    method, authenticator = mfa
+    auth = await log_in_for_self_service(node, method, authenticator)
+    attempts = [verify(node, "verify", auth, method, authenticator.passcode()) for _ in range(3)]
+    assert (await asyncio.gather(*attempts, return_exceptions=True)).count(None) == 1
+
+
+async def test_verify_and_status_apply_only_to_the_callers_entity(node, mfa):
+    method, authenticator = mfa
+    token = (await log_in_for_self_service(node, method, authenticator)).client_token
+    bob = (await node.request("update", "identity/entity", name="bob")).data["id"]
+    response = await node.request("update", f"{TOTP}/admin-generate", method_id=method, entity_id=bob)
+    fields = {
+        "method_id": method,
+        "entity_id": bob,
+        "passcode": Authenticator(response.data["url"], node.now).passcode(),
+    }
+    with pytest.raises(BadRequest, match="not supplied or incorrect"):
+        await node.request("update", f"{TOTP}/verify", token, **fields)
+    for operation, path in [("update", "verify"), ("read", "status")]:
+        with pytest.raises(BadRequest, match="missing entityID"):  # the root token has no entity
+            await node.request(operation, f"{TOTP}/{path}", **fields)
+
+
+async def test_default_policy_allows_no_verification_and_no_enrollment_report(node, mfa):
+    method, authenticator = mfa
+    auth = await log_in_with_header(node, f"{method}:{authenticator.passcode()}")
+    assert "default" in auth.policies
+    for path in ("verify", "admin-verify"):
+        with pytest.raises(PermissionDenied):
+            await verify(node, path, auth, method, authenticator.passcode(steps=1))
+    for operation, path in [("read", "status"), ("list", f"{method}/entities/")]:
+        with pytest.raises(PermissionDenied):
+            await node.request(operation, f"{TOTP}/{path}", auth.client_token)
+
+
+async def test_child_namespace_cannot_verify_or_list_the_enrollments_of_its_parent(node, mfa):
+    method, authenticator = mfa
+    await node.request("update", "sys/namespaces/team")
+    await node.policy("team", 'path "team/*" { capabilities = ["read", "update", "list"] }')
+    auth = await log_in_with_header(node, f"{method}:{authenticator.passcode()}", token={"policies": ["team"]})
+    own_method = (await node.request("update", f"team/{TOTP}", issuer="team")).data["method_id"]
+    fields = {"entity_id": auth.entity_id, "passcode": authenticator.passcode(steps=1)}
+    for operation, path, method_id, message in [
+        ("update", "admin-verify", own_method, "invalid entity ID"),
+        ("update", "verify", own_method, "invalid entity ID"),
+        ("read", "status", own_method, "invalid entity ID"),
+        ("list", f"{method}/entities/", method, "does not exist"),
+    ]:
+        with pytest.raises(BadRequest, match=message):
+            await node.request(operation, f"team/{TOTP}/{path}", auth.client_token, method_id=method_id, **fields)
+
+
+async def test_enrollments_are_reported_by_method_and_for_the_caller(node, mfa):
+    method, authenticator = mfa
+    unused = (await node.request("update", TOTP, issuer="i")).data["method_id"]
+    bob = (await node.request("update", "identity/entity", name="bob")).data["id"]
+    await node.request("update", f"{TOTP}/admin-generate", method_id=unused, entity_id=bob)
+    auth = await log_in_for_self_service(node, method, authenticator)
+    status = await node.request("read", f"{TOTP}/status", auth.client_token)
+    assert {entry["id"]: entry["enrolled"] for entry in status.data["methods"]} == {method: True, unused: False}
+    # A policy names the method in the path, so a parameter must not select another one.
+    assert (await node.request("list", f"{TOTP}/{method}/entities/", method_id=unused)).data == {
+        "keys": [auth.entity_id]
+    }
+    with pytest.raises(BadRequest, match="not present in entity"):
+        await verify(node, "verify", auth, unused, authenticator.passcode())
 
 
 async def test_entity_merge_preserves_the_enforcement_and_deletion_removes_the_secret(node, mfa):

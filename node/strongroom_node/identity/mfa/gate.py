@@ -130,30 +130,9 @@ class MFAValidator:
     async def _validate_factor(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
         """Validate one second factor. Raise FactorRejected if it is rejected, or WebFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
-            await self._check_passcode(method, method.settings, user.identity.id, passcode)
+            await check_passcode(self._store, method, method.settings, user.identity.id, passcode)
         else:
             await self._validate_with_service(method, user, passcode)
-
-    async def _check_passcode(self, method: MFAMethod, settings: TOTPSettings, entity_id: str, passcode: str) -> None:
-        """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2)."""
-        path, now = f"{method.id}/{entity_id}", self._store.now()
-        with self._store.view.transaction() as tx:
-            secret = tx.get_checked(records.SECRET + path, records.decode_secret)
-            attempts = tx.get_checked(records.ATTEMPTS + path, records.decode_attempts) or MFAAttempts()
-            if secret is None:
-                raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
-            _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
-            time_step = max(secret.find_periods(passcode, now), default=-1)
-            is_fresh = time_step > attempts.used
-            tx.put(
-                records.ATTEMPTS + path,
-                records.encode(MFAAttempts(used=time_step) if is_fresh else _add_failures(attempts, now)),
-            )
-        await tx.commit()
-        if time_step < 0:
-            raise FactorRejected("MFA credentials not supplied or incorrect")
-        if not is_fresh:
-            raise FactorRejected(f"code already used; new code is available in {secret.period} seconds")
 
     async def _validate_with_service(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
@@ -180,6 +159,33 @@ class MFAValidator:
                 _enforce_backoff(attempts, SERVICE_ATTEMPTS_MAX, SERVICE_BACKOFF_SECONDS, now)
             tx.put(path, records.encode(_add_failures(attempts, now, count)))
         await tx.commit()
+
+
+async def check_passcode(
+    store: MFAStore, method: MFAMethod, settings: TOTPSettings, entity_id: str, passcode: str
+) -> None:
+    """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2).
+
+    Raises FactorRejected.
+    """
+    path, now = f"{method.id}/{entity_id}", store.now()
+    with store.view.transaction() as tx:
+        secret = tx.get_checked(records.SECRET + path, records.decode_secret)
+        attempts = tx.get_checked(records.ATTEMPTS + path, records.decode_attempts) or MFAAttempts()
+        if secret is None:
+            raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
+        _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
+        time_step = max(secret.find_periods(passcode, now), default=-1)
+        is_fresh = time_step > attempts.used
+        tx.put(
+            records.ATTEMPTS + path,
+            records.encode(MFAAttempts(used=time_step) if is_fresh else _add_failures(attempts, now)),
+        )
+    await tx.commit()
+    if time_step < 0:
+        raise FactorRejected("MFA credentials not supplied or incorrect")
+    if not is_fresh:
+        raise FactorRejected(f"code already used; new code is available in {secret.period} seconds")
 
 
 def render_username(method: MFAMethod, identity: IdentityContext) -> str:

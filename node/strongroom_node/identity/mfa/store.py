@@ -130,6 +130,10 @@ class MFAStore:
         """Return whether an entity has a secret for a TOTP method."""
         return self.view.get(f"{records.SECRET}{method_id}/{entity_id}") is not None
 
+    def list_enrolled(self, method_id: str, after: str, limit: int) -> list[str]:
+        """Return one page of the IDs of the entities that have a secret for a TOTP method."""
+        return self.view.list_page(f"{records.SECRET}{method_id}/", after, limit)
+
     async def add_secret(self, method_id: str, entity_id: str, secret: TOTP) -> bool:
         """Store an entity's secret for a TOTP method. If the entity already has one, keep it and return False."""
         path = f"{method_id}/{entity_id}"

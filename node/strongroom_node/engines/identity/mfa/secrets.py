@@ -1,28 +1,27 @@
 """Paths of entities' TOTP secrets. A secret is returned only once, when it is generated."""
 
-from typing import Final
+from typing import Final, cast
 
 from strongroom_node.engines.identity.engine import IdentityEngine
+from strongroom_node.identity.mfa.gate import check_passcode
 from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
+from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_bytes
 
 
 async def generate_for_caller(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for the caller's own entity."""
     method = _require_totp_method(engine, request)
-    entity_id = "" if request.auth is None else request.auth.entity_id
-    if not entity_id:
-        raise BadRequest("missing entityID")
-    return await _generate_secret(engine, method, _require_entity(engine, entity_id))
+    return await _generate_secret(engine, method, _require_caller(engine, request))
 
 
 async def generate_for_entity(engine: IdentityEngine, request: Request) -> Response:
@@ -65,6 +64,50 @@ async def destroy(engine: IdentityEngine, request: Request) -> Response | None:
     return None
 
 
+async def verify_for_caller(engine: IdentityEngine, request: Request) -> Response | None:
+    """Check a passcode of the caller's own entity."""
+    await _verify_passcode(engine, request, _require_caller(engine, request))
+    return None
+
+
+async def verify_for_entity(engine: IdentityEngine, request: Request) -> Response | None:
+    """Check a passcode of any entity."""
+    await _verify_passcode(engine, request, _require_entity(engine, request.get("entity_id", "")))
+    return None
+
+
+async def _verify_passcode(engine: IdentityEngine, request: Request, entity: Entity) -> None:
+    """Check a passcode as a login does. Without the login's failure count, a token could guess passcodes here."""
+    method = _require_totp_method(engine, request)
+    settings = cast("TOTPSettings", method.settings)
+    try:
+        await check_passcode(engine.store.mfa, method, settings, entity.id, request.get("passcode", ""))
+    except FactorRejected as rejection:
+        raise BadRequest(str(rejection)) from None
+
+
+async def read_status(engine: IdentityEngine, request: Request) -> Response:
+    """List the TOTP methods, and whether the caller's own entity has a secret for each."""
+    entity, mfa = _require_caller(engine, request), engine.store.mfa
+    methods = [
+        {"id": method.id, "name": method.name, "enrolled": mfa.has_secret(method.id, entity.id)}
+        for method in mfa.list_methods()
+        if isinstance(method.settings, TOTPSettings)
+    ]
+    return Response(data={"methods": methods})
+
+
+async def list_enrolled(engine: IdentityEngine, request: Request) -> Response | None:
+    """List the IDs of the entities that have a secret for a TOTP method."""
+    return listing(engine.store.mfa.list_enrolled(_require_totp_method(engine, request).id, *request.page))
+
+
+def _require_caller(engine: IdentityEngine, request: Request) -> Entity:
+    if request.auth is None or not request.auth.entity_id:
+        raise BadRequest("missing entityID")
+    return _require_entity(engine, request.auth.entity_id)
+
+
 def _require_totp_method(engine: IdentityEngine, request: Request) -> MFAMethod:
     method_id = request.get("method_id", "")
     if not method_id:
@@ -91,6 +134,7 @@ _METHOD_AND_ENTITY: Final[dict[str, Field]] = {
     **_METHOD,
     "entity_id": Text("ID of the entity.", required=True, of="/identity/entity/id", label="Entity"),
 }
+_PASSCODE: Final[dict[str, Field]] = {"passcode": Text("Current passcode.", required=True, secret=True)}
 
 PATHS = (
     Path(
@@ -115,5 +159,37 @@ PATHS = (
         fields=_METHOD_AND_ENTITY,
         update=destroy,
         help="Delete an entity's TOTP secret.",
+    ),
+    Path(
+        "mfa/method/totp/verify",
+        fields={**_METHOD, **_PASSCODE},
+        update=verify_for_caller,
+        help="Check one of the caller's own passcodes, and use it up.",
+        title="Test your TOTP device",
+        offered_if=({"token.entity_id": True},),
+    ),
+    Path(
+        "mfa/method/totp/admin-verify",
+        fields={**_METHOD_AND_ENTITY, **_PASSCODE},
+        update=verify_for_entity,
+        help="Check an entity's passcode, and use it up.",
+        title="Test an entity's TOTP device",
+    ),
+    Path(
+        "mfa/method/totp/status",
+        read=read_status,
+        response_fields={
+            "methods": AnyValue("The `id` and `name` of each method, and whether the caller is `enrolled`.")
+        },
+        help="Read in which TOTP methods the caller is enrolled.",
+        title="Your TOTP enrollments",
+        offered_if=({"token.entity_id": True},),
+    ),
+    Path(
+        "mfa/method/totp/{method_id}/entities",
+        fields={**_METHOD, **PAGE_FIELDS},
+        list=list_enrolled,
+        help="List the entities that are enrolled in a TOTP method.",
+        title="Enrolled entities",
     ),
 )
