@@ -145,7 +145,7 @@ class ApprovalStep:
     # --- before the engine is called
 
     async def defer_or_claim(self, request: Request, mount: Mount) -> Response | None:
-        """Return the response for a request that now waits for approval, or None if the request may run."""
+        """Return the response for a request that needs approval, or None if the request may run."""
         state: ApprovalState = request.approval
         if request.auth is None:
             raise PermissionDenied
@@ -154,6 +154,8 @@ class ApprovalStep:
             return None
         if state.decision is None:
             raise PermissionDenied
+        if _is_report_only(request):
+            return _report_requirement(request)
         return await self._defer(request, request.auth, mount, state.decision)
 
     async def _defer(self, request: Request, entry: TokenEntry, mount: Mount, decision: Decision) -> Response:
@@ -240,6 +242,21 @@ class ApprovalStep:
 def _get_approved(request: Request) -> PendingRequest | None:
     state: ApprovalState | None = request.approval
     return None if state is None else state.approved
+
+
+def _is_report_only(request: Request) -> bool:
+    """Return whether the caller only wants to learn that approval is needed. Raises BadRequest."""
+    value = request.headers.get(APPROVAL_HEADER)
+    if value not in (None, "report"):
+        raise BadRequest(f'the only value of the request header {APPROVAL_HEADER} is "report"')
+    return value is not None
+
+
+def _report_requirement(request: Request) -> Response:
+    """Build the response for a request that is not stored. It is encoded, because wrapping would drop its header."""
+    warning = f"approval required: the request has not run; send it without {APPROVAL_HEADER} to request approval"
+    body = msgspec.json.encode(build_envelope_dict(request.id, Response(warnings=[warning])))
+    return Response(raw=EncodedResponse(200, body), headers={APPROVAL_HEADER: "required"})
 
 
 def _encode_call(request: Request) -> bytes:

@@ -257,6 +257,20 @@ async def test_invalid_request_is_rejected_before_it_waits(team):
     assert await team.list_pending("alice") == []
 
 
+@pytest.mark.parametrize("wrap", [0.0, 60.0])
+async def test_request_that_only_asks_for_a_report_neither_runs_nor_waits(team, wrap):
+    headers = {"X-Strongroom-Approval": "report"}
+    for call, data in [(("alice",), {}), (WRITE, {"data": {"password": "new"}})]:
+        response = await team.send(*call, headers=headers, wrap=wrap, **data)
+        assert (response.headers, response.wrap_info) == ({"X-Strongroom-Approval": "required"}, None)
+        assert json.loads(response.raw.body)["data"] is None
+    with pytest.raises(BadRequest, match="the only value"):
+        await team.send("alice", headers={"X-Strongroom-Approval": "approved"})
+    assert await team.list_pending("alice") == []
+    stored = await team.node.request("read", f"{team.prefix}kv/data/prod/db", headers=headers)
+    assert json.loads(bytes(stored.data["data"])) == {"password": "hunter2"}
+
+
 async def test_approval_does_not_replace_sudo_and_cannot_seal_another_node(team):
     await team.policy("gated", team.build_rule("sys/audit") + team.build_rule("sys/seal").replace("list", "sudo"))
     with pytest.raises(PermissionDenied):
