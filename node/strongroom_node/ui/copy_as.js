@@ -80,7 +80,7 @@ export function formatCurl(request, origin, namespace) {
 const NOT_LITERAL = /\*$|^\+(\/|$)|\/\+|\+\*|\{\{|\}\}|\$\{/;
 
 /** Return a rule for exactly this request, or null if a rule with its path would also match other paths. */
-export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo }) {
+export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo = false }) {
 	const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
 	if (NOT_LITERAL.test(target)) return null;
 	const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);

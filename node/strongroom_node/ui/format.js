@@ -63,3 +63,6 @@ export function formatLabel(name) {
 
 /** Format any JSON value as text. */
 export const formatValue = (value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));
+
+/** Shorten each UUID in a text to its first group, which is enough to tell items apart. */
+export const shortenUUIDs = (text) => text.replace(/\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g, "$1…");

@@ -45,5 +45,9 @@ def create_sample(api: API) -> None:
 
     api.write("sys/auth/userpass", type="userpass", description="Staff")
     api.write("auth/userpass/users/alice", password=MARKED_SECRET, token_policies="team")
+    accessor = api.read("sys/auth/userpass")["accessor"]
+    alice = api.write("identity/entity", name="Alice Moreno")["data"]["id"]
+    api.write("identity/entity-alias", name="alice", mount_accessor=accessor, canonical_id=alice)
+    api.write("identity/group", name="payments", policies=["team"], member_entity_ids=[alice])
     api.write("sys/auth/approle", type="approle", description="Services")
     api.write("auth/approle/role/orders", token_policies="team", token_ttl="1h")

@@ -4,7 +4,7 @@ import { getToken } from "../api.js";
 import { catalog } from "../catalog.js";
 import { formatSpan } from "../format.js";
 import { h } from "../render.js";
-import { currentNamespace, navigate } from "../router.js";
+import { currentNamespace, link, navigate } from "../router.js";
 import { logOut, renew, session } from "../session.js";
 import { currentTheme, setTheme, THEMES } from "../theme.js";
 import { Button, Field, Options } from "./basics.js";
@@ -92,6 +92,7 @@ function openAccount() {
 			h(
 				"div",
 				{ class: "actions" },
+				Button({ icon: "user", href: link("auth/token/lookup-self"), onclick: () => close() }, "Password and MFA"),
 				Button({ icon: "copy", onclick: () => copyText(getToken(), "your token").then(close) }, "Copy token"),
 				renewable && Button({ icon: "clock", onclick: reportErrors(renew) }, "Renew"),
 			),

@@ -57,9 +57,44 @@ export const PAGES = [
 		examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
 	},
 	{
+		id: "people",
+		path: "identity/entity/id/",
+		matches: (path) => /^identity\/entity(\/id\/[^/]+)?$/.test(path),
+		menu: { group: "Access", title: "People", icon: "user" },
+		needs: ["identity/entity/id/", "list"],
+		load: () => import("./people/index.js"),
+		examples: ["identity/entity"],
+	},
+	{
+		id: "groups",
+		path: "identity/group/id/",
+		matches: (path) => /^identity\/group(\/id\/[^/]+)?$/.test(path),
+		menu: { group: "Access", title: "Groups", icon: "group" },
+		needs: ["identity/group/id/", "list"],
+		load: () => import("./people/groups.js"),
+	},
+	{
+		id: "mfa",
+		path: "identity/mfa/login-enforcement/",
+		matches: (path) => /^identity\/mfa\/login-enforcement(\/[^/]+)?$/.test(path),
+		menu: { group: "Access", title: "MFA", icon: "lock" },
+		needs: ["identity/mfa/login-enforcement/", "list"],
+		load: () => import("./mfa/index.js"),
+	},
+	{ id: "account", path: "auth/token/lookup-self", load: () => import("./account/index.js") },
+	{
+		id: "approle",
+		matches: (path, mount) =>
+			mount?.type === "approle" &&
+			/^(role\/[^/]+)?$/.test(path.slice(mount.path.length)) &&
+			path.startsWith(mount.path),
+		load: () => import("./approle/index.js"),
+		examples: ["auth/approle/?view=connect"],
+	},
+	{
 		id: "identity",
 		path: "identity/",
-		menu: { group: "Access", title: "Identity", icon: "user" },
+		menu: { group: "Administration", title: "Identity", icon: "user" },
 		needs: ["identity/entity/name/", "list"],
 		load: () => import("./generic/index.js"),
 	},

@@ -71,12 +71,12 @@ class API:
 
     address: str
     token: str
+    namespace: str = ""
 
     def send(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(
-            f"{self.address}/v1/{path}", data, {"X-Vault-Token": self.token}, method=method
-        )
+        headers = {"X-Vault-Token": self.token, **({"X-Vault-Namespace": self.namespace} if self.namespace else {})}
+        request = urllib.request.Request(f"{self.address}/v1/{path}", data, headers, method=method)
         try:
             response = urllib.request.urlopen(request, timeout=TIMEOUT_MS / 1000)
         except urllib.error.HTTPError as error:
@@ -104,6 +104,12 @@ class API:
         path = unique(kind)
         self.write(f"sys/mounts/{path}", type=kind)
         return path
+
+    def create_namespace(self) -> "API":
+        """Create a namespace below the root, and return a client for it."""
+        name = unique("team")
+        self.write(f"sys/namespaces/{name}")
+        return API(self.address, self.token, name)
 
     def create_token(self, policy: str) -> str:
         """Return a new token with the default policy and the given rules."""

@@ -100,7 +100,7 @@ export async function openRecord(page) {
 				{
 					kind: "danger",
 					icon: "trash",
-					onclick: () => confirmDeletion(page, { path, name, data, canCreate, related }),
+					onclick: () => confirmDeletion(page, { path, name: title, data, canCreate, related }),
 				},
 				"Delete",
 			),

@@ -1,0 +1,65 @@
+// Enroll an authenticator app: show the QR code once, and test a passcode.
+
+import { loadCapabilities, send, write } from "../../api.js";
+import { Button } from "../../components/basics.js";
+import { openDialog } from "../../components/dialog.js";
+import { JobForm, TextField } from "../../components/job_form.js";
+import { QRCode, SecretValue } from "../../components/secret_value.js";
+import { announce } from "../../components/status.js";
+import { h } from "../../render.js";
+import { currentNamespace } from "../../router.js";
+import { TOTP } from "./coverage.js";
+
+const PASSCODE = { required: true, inputmode: "numeric", help: "The test uses it up: log in with the next one." };
+
+/**
+ * Enroll a person in a TOTP method, or without `person` the caller. Resolves to whether they now have a secret.
+ * @param {string} methodID
+ * @param {{id: string, title: string}} [person]
+ */
+export async function enroll(methodID, person) {
+	const prefix = person ? `${TOTP}admin-` : TOTP;
+	const body = { method_id: methodID, entity_id: person?.id };
+	const namespace = currentNamespace(); // navigating closes the dialog, perhaps in another namespace
+	const can = await loadCapabilities([`${prefix}verify`, `${TOTP}admin-destroy`]);
+	const { data, warnings } = await write(`${prefix}generate`, body);
+	if (!data) throw new Error(warnings.join("\n"));
+	const canTest = can(`${prefix}verify`, "update");
+	const state = { passcode: "" };
+	async function submit(close) {
+		if (canTest) await write(`${prefix}verify`, { ...body, passcode: state.passcode.replaceAll(" ", "") });
+		close(true);
+	}
+	const isFinished = await openDialog(person ? `Enroll ${person.title}` : "Enroll your device", (close) =>
+		JobForm(
+			{
+				state,
+				action: canTest ? "Test and finish" : "Finish",
+				submit: () => submit(close),
+				others: canTest && Button({ onclick: () => close(true) }, "Finish without a test"),
+			},
+			Secret(data),
+			canTest && TextField(state, "passcode", "Passcode from the app", PASSCODE),
+		),
+	);
+	if (isFinished) announce(person ? `Enrolled ${person.title}.` : "Enrolled your device.");
+	else if (person && can(`${TOTP}admin-destroy`, "update")) {
+		// A secret that no device has would count as an enrollment, and hide that the person is locked out.
+		await send({ method: "POST", path: `${TOTP}admin-destroy`, body, namespace });
+		return false;
+	} else announce("The secret was saved but not tested. If no device has it, an operator must reset it.", "warning");
+	return true;
+}
+
+const Secret = ({ barcode, url }) =>
+	h(
+		"div",
+		{ class: "people-code" },
+		barcode && QRCode(barcode),
+		h(
+			"div",
+			{ class: "stack tight" },
+			h("p", null, "Scan the code with an authenticator app, or enter the setup key. They are shown only once."),
+			h("div", null, h("h3", null, "Setup key"), SecretValue("setup key", new URL(url).searchParams.get("secret"))),
+		),
+	);

@@ -1,0 +1,161 @@
+// Add a person: the entity, its alias, its memberships and its user, together.
+
+import { loadCapabilities, read, remove, write } from "../../api.js";
+import { catalog } from "../../catalog.js";
+import { Button, Notice, Options } from "../../components/basics.js";
+import { JobForm, runWithRollback, TextField } from "../../components/job_form.js";
+import { Page } from "../../components/page.js";
+import { createPicker } from "../../components/picker.js";
+import { announce } from "../../components/status.js";
+import { POLICIES } from "../../references.js";
+import { h } from "../../render.js";
+import { link, navigate } from "../../router.js";
+import { PolicyEffect, UnreadableGroups } from "./common.js";
+import {
+	changeMembers,
+	collectPolicies,
+	ENTITY,
+	formatName,
+	isSetByAuthMethod,
+	MEMBERSHIPS,
+	readGroups,
+} from "./directory.js";
+
+const LOOKUP = "identity/lookup/entity";
+export const ADD_PATHS = ["identity/entity", "identity/entity-alias", LOOKUP];
+const PERSONAL_TYPES = ["userpass", "oidc", "ldap", "okta", "radius", "github", "jwt"];
+
+export async function openAddPerson(page) {
+	const candidates = PERSONAL_TYPES.flatMap((type) =>
+		catalog.mounts.filter((mount) => mount.isAuth && mount.type === type),
+	);
+	const can = await loadCapabilities(candidates.map(({ path }) => `${path}users/name`));
+	const mounts = candidates.filter(
+		({ type, path }) => type !== "userpass" || can(`${path}users/name`, "read", "create"),
+	);
+	const { mount, user = "" } = page.query;
+	const state = {
+		name: user,
+		username: user,
+		password: "",
+		isSaved: false,
+		inherited: { groups: [], isComplete: true },
+	};
+	state.mount = (mounts.find(({ path }) => path === mount) ?? mounts[0])?.path ?? "";
+	const policies = createPicker({ id: "person-policies", label: "Own policies", source: POLICIES });
+	const groups = createPicker({
+		id: "person-groups",
+		label: "Groups",
+		source: MEMBERSHIPS,
+		exclude: isSetByAuthMethod,
+		onchange: loadInherited,
+	});
+	async function loadInherited(ids) {
+		const inherited = await readGroups(ids, "parent_group_ids").catch(() => ({ groups: [], isComplete: false }));
+		if (ids === groups.values) state.inherited = inherited;
+	}
+	const describe = () => ({
+		name: state.name.trim(),
+		mount: mounts.find(({ path }) => path === state.mount),
+		username: state.username.trim(),
+		password: state.password,
+		policies: policies.values,
+		groupIDs: groups.values,
+	});
+	const isExisting = () => Boolean(user) && state.username === user && state.mount === mount;
+	async function submit() {
+		const id = await createPerson(describe(), isExisting());
+		state.isSaved = true;
+		navigate(ENTITY + id);
+		announce(`Added ${state.name.trim()}.`);
+	}
+	page.guard(() => !state.isSaved && page.hasInput);
+	return () =>
+		Page(
+			{ title: "Add a person", crumbs: [["identity/entity", ENTITY]], requests: () => listRequests(describe()) },
+			JobForm(
+				{ state, action: "Add person", submit, others: Button({ href: link(ENTITY) }, "Cancel") },
+				TextField(state, "name", "Name", { required: true, placeholder: "Ann Lee" }),
+				LoginFields(state, mounts, isExisting()),
+				groups.view(),
+				policies.view(),
+				PolicyEffect(
+					"This person will have these policies:",
+					collectPolicies([{ policies: policies.values }, ...state.inherited.groups]),
+				),
+				!state.inherited.isComplete && UnreadableGroups(),
+			),
+		);
+}
+
+function LoginFields(state, mounts, isExisting) {
+	if (!mounts.length) {
+		const enable = h("a", { href: link("sys/auth") }, "Enable an auth method");
+		return Notice("info", "This person will have no login. ", enable, " such as userpass or OIDC first.");
+	}
+	const hasPassword = mounts.find(({ path }) => path === state.mount).type === "userpass";
+	return [
+		TextField(
+			state,
+			"mount",
+			"Logs in with",
+			{ tag: "select" },
+			Options(mounts.map(({ path, description }) => [path, description ? `${path} (${description})` : path])),
+		),
+		TextField(state, "username", "Username", {
+			required: true,
+			help: isExisting
+				? "This user exists, and keeps its password and policies."
+				: !hasPassword && "Exactly as the auth method reports it.",
+		}),
+		hasPassword &&
+			!isExisting &&
+			TextField(state, "password", "Password", { required: true, type: "password", autocomplete: "new-password" }),
+	];
+}
+
+const listRequests = ({ name, mount, username, password, policies }) => [
+	{ label: "Create the entity", method: "POST", path: "identity/entity", body: { name, policies } },
+	mount && {
+		label: "Create the alias",
+		method: "POST",
+		path: "identity/entity-alias",
+		body: { name: username, mount_accessor: mount.accessor, canonical_id: "<entity ID>" },
+	},
+	mount?.type === "userpass" && {
+		label: "Create the user",
+		method: "POST",
+		path: `${mount.path}users/${username}`,
+		body: { password },
+		secrets: ["password"],
+		capabilities: ["create"],
+	},
+];
+
+// Each of the writes would silently change or move what exists under that name.
+async function requireUnused({ name, mount, username }, newUserPath) {
+	if (!name || (mount && !username)) throw new Error("The name and the username cannot be blank.");
+	if ((await write(LOOKUP, { name })).data) throw new Error(`A person named ${name} already exists.`);
+	if (!mount) return;
+	const { data: owner } = await write(LOOKUP, { alias_name: username, alias_mount_accessor: mount.accessor });
+	if (owner) throw new Error(`The login ${username} already belongs to ${formatName(owner)}.`);
+	if (!newUserPath) return;
+	if (username.includes("/")) throw new Error("A username cannot contain a slash.");
+	if (await read(newUserPath)) throw new Error(`The user ${username} already exists. Choose it in the list of people.`);
+}
+
+async function createPerson(person, isExisting) {
+	const { name, mount, username, password, policies, groupIDs } = person;
+	const newUserPath = mount?.type === "userpass" && !isExisting && `${mount.path}users/${username}`;
+	await requireUnused(person, newUserPath);
+	return runWithRollback(async (onFailure) => {
+		const { id } = (await write("identity/entity", { name, policies })).data;
+		onFailure("entity", () => remove(ENTITY + id)); // with its alias and memberships
+		if (mount)
+			await write("identity/entity-alias", { name: username, mount_accessor: mount.accessor, canonical_id: id });
+		for (const groupID of groupIDs) await changeMembers(groupID, { added: [id] });
+		// Last, so that the user cannot log in before the MFA enforcements of the groups apply.
+		if (newUserPath) await write(newUserPath, { password });
+		return id;
+	});
+}

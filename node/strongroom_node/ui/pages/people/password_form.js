@@ -1,0 +1,30 @@
+// The form that sets a user's password.
+
+import { write } from "../../api.js";
+import { JobForm, TextField } from "../../components/job_form.js";
+import { announce } from "../../components/status.js";
+
+const PASSWORD = { type: "password", autocomplete: "new-password", required: true };
+
+/**
+ * Create the form for the user at `userPath`, and return its view.
+ * @param {string} userPath
+ * @param {string} action
+ * @param {() => unknown} [onsaved]
+ */
+export function createPasswordForm(userPath, action, onsaved) {
+	const state = { password: "", repeated: "" };
+	async function submit() {
+		if (state.password !== state.repeated) throw new Error("The two passwords differ.");
+		await write(`${userPath}/password`, { password: state.password });
+		Object.assign(state, { password: "", repeated: "" });
+		announce("Changed the password.");
+		onsaved?.();
+	}
+	return () =>
+		JobForm(
+			{ state, action, submit },
+			TextField(state, "password", "New password", { ...PASSWORD, help: "Existing tokens stay valid." }),
+			TextField(state, "repeated", "Repeat the password", PASSWORD),
+		);
+}

@@ -1,0 +1,125 @@
+// The dialogs that change a person.
+
+import { read, remove, write } from "../../api.js";
+import { Button } from "../../components/basics.js";
+import { confirmAction, openDialog } from "../../components/dialog.js";
+import { JobForm, TextField } from "../../components/job_form.js";
+import { createPicker } from "../../components/picker.js";
+import { announce } from "../../components/status.js";
+import { POLICIES } from "../../references.js";
+import { h } from "../../render.js";
+import { navigate, reload } from "../../router.js";
+import { session } from "../../session.js";
+import { requireUnchanged } from "../../undo.js";
+import { PolicyEffect, UnreadableGroups } from "./common.js";
+import {
+	changeMembers,
+	collectPolicies,
+	ENTITY,
+	findUserPath,
+	formatName,
+	isSetByAuthMethod,
+	MEMBERSHIPS,
+	readGroups,
+	subtract,
+} from "./directory.js";
+import { createPasswordForm } from "./password_form.js";
+
+const describeSelf = (entity) => (entity.id === session.token.entity_id ? " That includes your own token." : "");
+
+/** Edit the name, groups and policies. `membership` has the current groups, as `readGroups` returns them. */
+export function editPerson(entity, membership) {
+	const path = ENTITY + entity.id;
+	const state = { name: entity.name, membership };
+	const policies = createPicker({
+		id: "person-policies",
+		label: "Own policies",
+		source: POLICIES,
+		values: entity.policies,
+	});
+	const groups = createPicker({
+		id: "person-groups",
+		label: "Groups",
+		source: MEMBERSHIPS,
+		exclude: isSetByAuthMethod,
+		values: entity.direct_group_ids,
+		async onchange(ids) {
+			const loaded = await readGroups(ids, "parent_group_ids").catch(() => ({ groups: [], isComplete: false }));
+			if (ids === groups.values) state.membership = loaded;
+		},
+	});
+	let saved = [entity.name, entity.policies];
+	const readFields = () => read(path).then((current) => current && [current.name, current.policies]);
+	async function submit() {
+		await requireUnchanged(readFields, saved, entity.name);
+		await write(path, { name: state.name.trim(), policies: policies.values });
+		saved = await readFields(); // a change of a group can still fail, and be retried
+		for (const id of subtract(groups.values, entity.direct_group_ids)) await changeMembers(id, { added: [entity.id] });
+		for (const id of subtract(entity.direct_group_ids, groups.values))
+			await changeMembers(id, { removed: [entity.id] });
+		announce(`Saved ${state.name.trim()}.`);
+		reload();
+	}
+	const before = collectPolicies([entity, ...membership.groups]);
+	openDialog(`Edit ${formatName(entity)}`, (close) => {
+		const after = collectPolicies([{ policies: policies.values }, ...state.membership.groups]);
+		const isRenamed = state.name.trim() !== entity.name;
+		return JobForm(
+			{ state, action: "Save", submit, others: Button({ onclick: () => close() }, "Cancel") },
+			h(
+				"div",
+				{ class: "people-dialog" },
+				TextField(state, "name", "Name", {
+					required: true,
+					help: isRenamed && "Policies with the template identity.entity.name will match other paths.",
+				}),
+				groups.view(),
+				policies.view(),
+				PolicyEffect("All their tokens gain:", subtract(after, before)),
+				PolicyEffect("All their tokens lose:", subtract(before, after)),
+				!state.membership.isComplete && UnreadableGroups(),
+			),
+		);
+	});
+}
+
+export function setPassword(alias) {
+	openDialog(`Set the password of ${alias.name}`, createPasswordForm(findUserPath(alias), "Set password", reload));
+}
+
+export async function toggleDisabled(entity) {
+	const action = entity.disabled ? "Enable" : "Disable";
+	const isDone = await confirmAction({
+		title: `${action} ${formatName(entity)}?`,
+		text: entity.disabled
+			? "They can log in again, and their unexpired tokens work again."
+			: `They cannot log in, and all their tokens are rejected until you enable them again.${describeSelf(entity)}`,
+		action,
+		kind: entity.disabled ? "primary" : "danger",
+		run: () => write(ENTITY + entity.id, { disabled: !entity.disabled }),
+	});
+	if (isDone) reload();
+}
+
+export async function deletePerson(entity) {
+	const userPaths = entity.aliases.map(findUserPath).filter(Boolean);
+	const isDone = await confirmAction({
+		title: `Delete ${formatName(entity)}?`,
+		text: [
+			`This deletes ${["the entity with its memberships and MFA secrets", ...userPaths].join(", and ")}.`,
+			` All their tokens are rejected.${describeSelf(entity)}`,
+			userPaths.length < entity.aliases.length &&
+				" Their other logins still work, and create a new entity. To block those, disable the person instead.",
+		],
+		action: "Delete",
+		name: entity.name,
+		async run() {
+			// A user without its entity could log in without the entity's MFA enforcements.
+			for (const path of userPaths) await remove(path);
+			await remove(ENTITY + entity.id);
+		},
+	});
+	if (!isDone) return;
+	navigate(ENTITY);
+	announce(`Deleted ${entity.name}.`);
+}

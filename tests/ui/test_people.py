@@ -1,0 +1,135 @@
+"""The pages of people, of the caller's account, and of AppRole."""
+
+import json
+import shlex
+import time
+
+from playwright.sync_api import expect
+from support.fakes.authenticator import Authenticator
+from support.harness.clients.browser import API, unique
+from support.harness.clients.ui_commands import run_command
+from support.samples.ui_people import create_person
+
+TOTP = "identity/mfa/method/totp"
+
+
+def test_adding_a_person_replaces_no_login_and_leaves_nothing_behind_if_it_fails(tab, api):
+    name, group = unique("person"), unique("external")
+    api.write("identity/group", name=group, type="external")
+    tab.go("identity/entity")
+    tab.page.get_by_label("Logs in with").select_option("auth/userpass/")
+    for label, text in {"Name": name, "Username": "alice", "Password": "other"}.items():
+        tab.fill(label, text)
+    tab.click("Add person")
+    tab.expect_text("The login alice already belongs to Alice Moreno")
+    tab.fill("Username", name)
+    tab.fill("Groups", group)
+    tab.page.get_by_role("option", name=group).click()
+    tab.click("Add person")
+    tab.expect_text("is an external group")
+    assert api.read(f"identity/entity/name/{name}") is api.read(f"auth/userpass/users/{name}") is None
+
+
+def test_canceled_enrollment_leaves_no_secret_and_the_person_can_enroll_on_the_account_page(tab, api):
+    name = unique("phone")
+    method = api.write(TOTP, issuer="Example", method_name=name)["data"]["method_id"]
+    rules = {"status": "read", "generate": "update", "verify": "update"}
+    policy = "\n".join(f'path "{TOTP}/{path}" {{ capabilities = ["{verb}"] }}' for path, verb in rules.items())
+    entity, token = create_person(api, unique("Ann"), policy)
+    tab.go(f"identity/entity/id/{entity}")
+    tab.click(f"Enroll in {name}")
+    with tab.page.expect_response("**/admin-destroy"):
+        tab.click("Close")
+    assert api.send("LIST", f"{TOTP}/{method}/entities")[0] == 404
+
+    tab.switch_token(token)
+    tab.page.locator(".topbar .account").click()
+    tab.click("Password and MFA")
+    with tab.page.expect_response("**/totp/generate") as generated:
+        tab.click(f"Enroll in {name}")
+    tab.allow("status of 400")
+    tab.page.get_by_label("Passcode from the app").fill("1")
+    tab.click("Test and finish")
+    expect(tab.page.get_by_role("alert")).to_contain_text("incorrect")
+    app = Authenticator(generated.value.json()["data"]["url"], time.time)
+    tab.page.get_by_label("Passcode from the app").fill(app.passcode())
+    tab.click("Test and finish")
+    tab.expect_status("Enrolled your device")
+    assert api.send("LIST", f"{TOTP}/{method}/entities")[1]["data"]["keys"] == [entity]
+
+
+def test_user_changes_their_password_on_the_account_page(tab, api):
+    name = unique("user")
+    api.write(
+        f"sys/policies/acl/{name}", policy=f'path "auth/userpass/users/{name}/password" {{ capabilities = ["update"] }}'
+    )
+    api.write(f"auth/userpass/users/{name}", password="old", token_policies=name)
+    tab.switch_token(api.write(f"auth/userpass/login/{name}", password="old")["auth"]["client_token"])
+    tab.go("auth/token/lookup-self")
+    tab.expect_text(f"{name} (userpass)")
+    for label in ("New password", "Repeat the password"):
+        tab.fill(label, "new")
+    tab.click("Change password")
+    tab.expect_status("Changed the password")
+    assert api.write(f"auth/userpass/login/{name}", password="new")["auth"]["client_token"]
+
+
+def test_connected_application_starts_an_agent_that_reads_only_its_secret(tab, api, tmp_path):
+    name, mount, path = unique("app"), api.mount("kv-v2"), 'it\'s "$HOME"'
+    for secret in ("it's%20%22$HOME%22", "other"):
+        api.write(f"{mount}/data/{secret}", data={"password": "p"})
+    tab.go("")
+    tab.go("auth/approle/")
+    tab.click("Connect an application")
+    tab.fill("Name", name)
+    tab.page.get_by_label("Secrets engine").select_option(f"{mount}/")
+    tab.fill("Secret to read", path)
+    tab.click("Create role")
+    for file in ("role-id", "secret-id", "agent.hcl"):
+        with tab.page.expect_download() as download:
+            tab.click(f"Download {file}")
+        download.value.save_as(tmp_path / file)
+    run_command(
+        api,
+        tmp_path,
+        f"cd {shlex.quote(str(tmp_path))} && timeout 60 strongroom agent -config=agent.hcl -exit-after-auth",
+    )
+    assert json.loads((tmp_path / "secrets.json").read_text()) == {"password": "p"}
+    assert API(api.address, (tmp_path / "token").read_text()).send("GET", f"{mount}/data/other")[0] == 403
+    tab.go("identity/entity/id/")
+    tab.page.get_by_label("Show", exact=True).select_option("Applications")
+    tab.click(f"{name} (approle)")
+    tab.expect_title(f"{name} (approle)")
+
+
+def test_person_and_group_are_edited_and_deleted_after_their_effect_is_shown(tab, api):
+    name, group, dialog = unique("person"), unique("group"), tab.page.get_by_role("dialog")
+    api.write(f"auth/userpass/users/{name}", password="pw")
+    entity = api.write(f"auth/userpass/login/{name}", password="pw")["auth"]["entity_id"]
+    group_id = api.write("identity/group", name=group, policies=["team"])["data"]["id"]
+    tab.go(f"identity/entity/id/{entity}")
+    tab.click("Edit")
+    dialog.get_by_label("Name", exact=True).fill(name)
+    dialog.get_by_label("Groups").fill(group)
+    dialog.get_by_role("option", name=group).click()
+    expect(dialog).to_contain_text("All their tokens gain:team")
+    tab.click("Save")
+    tab.expect_title(name)
+
+    tab.click(group)
+    tab.expect_title(group)
+    tab.click("Edit")
+    tab.click("Remove team")
+    tab.expect_text("Its 1 member, and those of its subgroups, lose:team")
+    tab.click("Save")
+    tab.expect_title(group)
+    stored = api.read(f"identity/group/id/{group_id}")
+    assert (stored["policies"] or [], stored["member_entity_ids"]) == ([], [entity])
+
+    tab.click(name)
+    tab.expect_title(name)
+    tab.click("Delete")
+    dialog.get_by_label("to confirm").fill(name)
+    tab.click("Delete")
+    tab.expect_status(f"Deleted {name}")
+    assert api.read(f"identity/entity/id/{entity}") is api.read(f"auth/userpass/users/{name}") is None
