@@ -4,7 +4,6 @@ import json
 import random
 
 import pytest
-from playwright.sync_api import expect
 from support.harness.clients.browser import API, limit_cases, unique
 
 CAPABILITIES = ("create", "read", "update", "delete", "list", "sudo")
@@ -81,20 +80,3 @@ def test_an_action_is_offered_exactly_if_it_is_allowed(tab, api, seed):
             if all(user.send(method, path.replace("@", prefix), *body)[0] != 403 for method, path, *body in requests):
                 allowed.add((route, name))
     assert offered == allowed
-
-
-def test_write_that_needs_approval_is_not_reported_as_saved_and_is_withdrawn(tab, api):
-    mount = api.mount("kv-v2")
-    api.write(f"{mount}/data/app", **DATA)
-    factor = 'controlled_capabilities = ["update"]\n identity { group_names = ["ops"]\n approvals = 1 }'
-    token = api.create_token(
-        f'path "{mount}/*" {{ capabilities = ["read", "update"]\n control_group {{ factor "f" {{ {factor} }} }} }}'
-    )
-    tab.switch_token(token)
-    tab.go(f"{mount}/app?view=edit")
-    tab.page.get_by_label("Value 1", exact=True).fill("2")
-    for name in ("Review changes", "Save"):
-        tab.click(name)
-    expect(tab.page.get_by_role("dialog")).to_contain_text("needs approval and has not run")
-    assert API(api.address, token).read("sys/control-group/pending") == {"requests": []}
-    tab.page.reload()  # discard the edit

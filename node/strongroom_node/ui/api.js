@@ -4,7 +4,10 @@ import { currentNamespace, encodePath } from "./router.js";
 
 const TIMEOUT_MS = 95_000; // just above the server's default max_request_duration
 const CAPABILITY_PATHS_MAX = 1000;
+const APPROVAL_HEADER = "X-Strongroom-Approval";
+const APPROVAL_REQUIRED = 428;
 let token = "";
+let approvalHandler = null;
 
 /** Emits `error` with the APIError as `detail`, so that the session notices an expired token or a sealed node. */
 export const events = new EventTarget();
@@ -20,6 +23,21 @@ export class APIError extends Error {
 		this.body = body;
 	}
 }
+
+/** A request that needs approval and has not run. No server sends its status, so no page takes it for another error. */
+export class ApprovalError extends APIError {
+	constructor(request, message = "This request needs approval and has not run.") {
+		super(APPROVAL_REQUIRED, message, request);
+	}
+}
+
+/** @typedef {{accessor: string, namespace: string, run: () => Promise<any>, withdraw: () => Promise<unknown>}} HeldRequest */
+
+/**
+ * Set what happens to held requests. `handler(request)` is called before each request is sent. If the request is held,
+ * the function that it returned gets `hold(reason)`, which sends the request again, and returns the result of `send`.
+ */
+export const setApprovalHandler = (handler) => (approvalHandler = handler);
 
 /**
  * Parse JSON, and keep the source text of integers beyond 2^53. With `isExact`, keep that of every number that would be
@@ -44,54 +62,86 @@ export function formatURL({ method, path, query }) {
 /**
  * Send `{method, path, query, body, signal, namespace, wrapTTL, isExact}` and return the response body: `{}` if it is empty,
  * and null if a read or list finds nothing. A response with a user's data needs `isExact` (see `parseJSON`). Throws APIError.
+ *
+ * If a control group holds the request, the user can wait for its approval (see approval_wait.js). With `isPreview`, which
+ * marks a request that the user did not choose to send, it throws ApprovalError at once.
  */
 export async function send(request) {
+	const namespace = request.namespace ?? currentNamespace();
+	const waitForApproval = !request.isPreview && approvalHandler?.(request);
+	async function submit(options) {
+		const { response, text } = await transmit({ ...request, namespace, ...options });
+		return { body: decodeResponse(request, response, text), isHeld: response.headers.has(APPROVAL_HEADER) };
+	}
+	async function hold(reason) {
+		// Without its response, the request could not be withdrawn.
+		const { body, isHeld } = await submit({ reason, signal: null });
+		return isHeld ? { held: describeHeld(request, namespace, body) } : { body };
+	}
+	// With "report" the server stores nothing, so approvers get only the requests that the user has confirmed.
+	const { body, isHeld } = await submit({ approval: "report" });
+	if (!isHeld) return body;
+	if (!waitForApproval) throw new ApprovalError(request);
+	return waitForApproval(hold);
+}
+
+/** @returns {HeldRequest} */
+function describeHeld(request, namespace, { wrap_info: { accessor, token: wrappingToken } }) {
+	const requesterToken = request.token ?? token; // a logout withdraws the request too
+	const post = (path, options) => transmit({ method: "POST", path, namespace, ...options });
+	return {
+		accessor,
+		namespace,
+		async run() {
+			const { response, text } = await post("sys/wrapping/unwrap", { token: wrappingToken });
+			return decodeResponse(request, response, text);
+		},
+		// A request that is left behind only expires.
+		withdraw: () =>
+			post("sys/control-group/deny", { token: requesterToken, body: { accessor }, keepalive: true }).catch(() => {}),
+	};
+}
+
+const isReadRequest = ({ method }) => method === "GET" || method === "LIST";
+
+async function transmit(request) {
 	const { method, path, body, signal } = request;
 	// The browser would resolve these segments, and send the request to another path.
 	if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new APIError(400, "A path cannot have . or .. as a segment.", request);
-	const isRead = method === "GET" || method === "LIST";
+	const isRead = isReadRequest(request);
 	const headers = {
 		"X-Vault-Request": "true",
 		"X-Vault-Token": request.token ?? token,
-		"X-Vault-Namespace": request.namespace ?? currentNamespace(),
+		"X-Vault-Namespace": request.namespace,
+		[APPROVAL_HEADER]: request.approval,
+		"X-Strongroom-Reason": request.reason && encodeURIComponent(request.reason.toWellFormed()),
 		"X-Vault-Wrap-TTL": request.wrapTTL,
 		"Content-Type": body && "application/json",
 		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
 	};
-	let response, text;
 	try {
-		response = await fetch(formatURL(request), {
+		const response = await fetch(formatURL(request), {
 			method: isRead ? "GET" : method,
 			headers: Object.entries(headers).filter(([, value]) => value),
 			body: body && JSON.stringify(body),
+			keepalive: request.keepalive,
 			signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), signal].filter(Boolean)),
 		});
-		text = await response.text();
+		return { response, text: await response.text() };
 	} catch (error) {
 		if (signal?.aborted) throw error;
 		const outcome = isRead ? "" : " The request may or may not have been applied.";
 		throw new APIError(0, `The server is unreachable.${outcome}`, request);
 	}
-	const decoded = decodeResponse(request, response, text, isRead);
-	if (response.headers.has("X-Strongroom-Approval")) await rejectPendingRequest(request, decoded.wrap_info);
-	return decoded;
 }
 
-/** Withdraw a request that a control group holds back, and throw: a page would take its 200 for success. */
-async function rejectPendingRequest(request, { accessor }) {
-	const withdrawal = { ...request, method: "POST", path: "sys/control-group/deny", query: {}, body: { accessor } };
-	await send(withdrawal).catch(() => {}); // a request that is left behind only expires
-	const message = "This request needs approval and has not run. Send it with the CLI and -wait-for-approval.";
-	throw new APIError(400, message, request);
-}
-
-function decodeResponse(request, response, text, isRead) {
+function decodeResponse(request, response, text) {
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
 	const isJSON = response.headers.get("Content-Type")?.includes("json");
 	const body = text && isJSON ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	if (status < 300) return body;
 	// The 404 for a deleted version of a secret still describes that version.
-	if (status === 404 && isRead && body.errors?.[0] !== "namespace not found")
+	if (status === 404 && isReadRequest(request) && body.errors?.[0] !== "namespace not found")
 		return Object.keys(body.data ?? {}).length ? body : null;
 	const message = body.errors?.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
 	const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
@@ -99,15 +149,15 @@ function decodeResponse(request, response, text, isRead) {
 	throw error;
 }
 
-/** Return the `data` of a path, or null if it does not exist. */
-export async function read(path, query, signal) {
-	const body = await send({ method: "GET", path, query, signal });
+/** Return the `data` of a path, or null if it does not exist. See `send` for `isPreview`. */
+export async function read(path, query, signal, { isPreview = false } = {}) {
+	const body = await send({ method: "GET", path, query, signal, isPreview });
 	return body && (body.data ?? body);
 }
 
 /** Return `{keys, key_info}` of a path. `query` may have `after` and `limit`. */
-export async function list(path, query, signal) {
-	return { keys: [], key_info: {}, ...(await send({ method: "LIST", path, query, signal }))?.data };
+export async function list(path, query, signal, { isPreview = false } = {}) {
+	return { keys: [], key_info: {}, ...(await send({ method: "LIST", path, query, signal, isPreview }))?.data };
 }
 
 export const write = (path, body = {}, signal) => send({ method: "POST", path, body, signal });

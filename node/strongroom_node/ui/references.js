@@ -30,7 +30,7 @@ async function listChoices(path) {
 	if (!can(`${path}/`, ...needed)) throw new Error(`The token may not list ${path}.`);
 	const choices = new Map();
 	for (let after = ""; ; ) {
-		const { keys, key_info: info } = await list(path, { after, limit: PAGE_NAMES });
+		const { keys, key_info: info } = await list(path, { after, limit: PAGE_NAMES }, null, { isPreview: true });
 		const count = choices.size;
 		for (const value of keys) {
 			const { type, mount_path: mount } = info[value] ?? {};

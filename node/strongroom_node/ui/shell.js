@@ -1,6 +1,7 @@
 // The frame around every page after login: navigation, the top bar, keyboard shortcuts, and each page's lifetime.
 
 import { findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
+import { ApprovalLayer, watchApprovals } from "./components/approval_wait.js";
 import { Notice } from "./components/basics.js";
 import { closeDialog, confirmAction, DialogLayer } from "./components/dialog.js";
 import { Empty, Failure, Page, Placeholder } from "./components/page.js";
@@ -68,6 +69,7 @@ export async function openShell(signal) {
 	addEventListener("hashchange", (event) => leavePage(state, event), { signal });
 	addEventListener("beforeunload", (event) => findQuestion(state.page) && event.preventDefault(), { signal });
 	addEventListener("keydown", (event) => handleShortcut(state, event), { signal });
+	watchApprovals(signal, () => state.isLoading);
 	openPage(state);
 	return () =>
 		h(
@@ -96,6 +98,7 @@ export async function openShell(signal) {
 			),
 			StatusRegion({ hasShortcut: hasUndoShortcut(state) }),
 			DialogLayer(),
+			ApprovalLayer(),
 		);
 }
 

@@ -1,6 +1,6 @@
 // Guard changes to records that have no check-and-set, by reading them again just before a write.
 
-import { offerUndo } from "./components/status.js";
+import { announce, offerUndo } from "./components/status.js";
 import { isEqual } from "./diff.js";
 
 /** Throw unless `read()` still returns `expected`, which is null for a record that must not exist. */
@@ -13,7 +13,8 @@ export async function requireUnchanged(read, expected, name) {
 
 /** Report a change, and offer to `revert` it for as long as `read()` returns what it does now. */
 export async function offerRevert({ name, read, revert, ...message }) {
-	const expected = await read();
+	const expected = await read().catch(() => undefined);
+	if (expected === undefined) return announce(message.text); // the change itself has succeeded
 	async function undo() {
 		await requireUnchanged(read, expected, name);
 		await revert();

@@ -1,7 +1,8 @@
 // The parts of a page: its header with breadcrumbs and "Copy as", sections, and the empty and failed states.
 
+import { ApprovalError } from "../api.js";
 import { formatCLI, formatCurl, formatPolicy, OPERATIONS, VERBS } from "../copy_as.js";
-import { formatRelative, formatTime } from "../format.js";
+import { formatRelative, formatTime, shortenUUIDs } from "../format.js";
 import { isAvailable } from "../pages/registry.js";
 import { h } from "../render.js";
 import { currentNamespace, link, reload } from "../router.js";
@@ -57,7 +58,7 @@ function Breadcrumbs(crumbs) {
 			"span",
 			null,
 			crumbs.map(([text, target, query]) =>
-				target ? h("a", { href: link(target, query) }, text) : h("span", null, text),
+				h(target ? "a" : "span", { href: target ? link(target, query) : null }, shortenUUIDs(text)),
 			),
 		),
 		Button({ kind: "quiet", icon: "copy", label: "Copy path", onclick: () => copyText(path, "the path") }),
@@ -169,6 +170,10 @@ export function Failure(error, hint) {
 		const { method, path } = error.request;
 		const text = ["Your token may not ", OPERATIONS[method], " ", h("code", null, path), ".", hint];
 		return Empty({ icon: "lock", title: "Permission denied", text, action: WhyDenied(error) });
+	}
+	if (error instanceof ApprovalError) {
+		const action = Button({ onclick: reload }, "Request again");
+		return Empty({ icon: "lock", title: "Not approved", text: error.message, action });
 	}
 	const [icon, title] = error.status === 0 ? ["cloud", "No connection"] : ["warning", "This page failed to load"];
 	return Empty({ icon, title, text: error.message, action: Button({ onclick: reload }, "Retry") });

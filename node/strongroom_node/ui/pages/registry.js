@@ -92,6 +92,15 @@ export const PAGES = [
 		examples: ["auth/approle/?view=connect"],
 	},
 	{
+		id: "approvals",
+		path: "sys/control-group/pending",
+		endpoint: "sys/control-group/pending",
+		menu: { group: "Administration", title: "Approvals", icon: "ok" },
+		needs: ["sys/control-group/authorize", "update"],
+		load: () => import("./approvals/index.js"),
+		widget: () => import("./approvals/widget.js"),
+	},
+	{
 		id: "identity",
 		path: "identity/",
 		menu: { group: "Administration", title: "Identity", icon: "user" },

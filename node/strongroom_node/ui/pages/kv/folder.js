@@ -122,7 +122,9 @@ function watchRows(folder, signal) {
 	const names = new WeakMap();
 	async function load(name, secret, can) {
 		const metadata =
-			secret.isVersioned && can(secret.api.metadata, "read") && (await read(secret.api.metadata, {}, signal));
+			secret.isVersioned &&
+			can(secret.api.metadata, "read") &&
+			(await read(secret.api.metadata, {}, signal, { isPreview: true }));
 		const version = metadata?.versions?.[metadata.current_version];
 		details.set(name, {
 			metadata,

@@ -1,0 +1,85 @@
+// The dialogs that approve, deny and withdraw a request.
+
+import { loadCapabilities, send, write } from "../../api.js";
+import { Factors, REASON_CHARACTERS_MAX } from "../../components/approval.js";
+import { confirmAction } from "../../components/dialog.js";
+import { TextField } from "../../components/job_form.js";
+import { maskAll, SecretValue } from "../../components/secret_value.js";
+import { announce } from "../../components/status.js";
+import { Properties } from "../../components/table.js";
+import { isObject } from "../../diff.js";
+import { h } from "../../render.js";
+import { hasGeneratedName } from "../people/directory.js";
+
+const BASE = "sys/control-group/";
+const REDACTED = "<redacted>";
+
+/** Name the requester. A token's creator chooses its display name, so that never replaces a proper name of an entity. */
+export function formatRequester({ request_entity: entity, request_display_name: login }) {
+	if (!entity.name) return `${login} (no entity)`;
+	return hasGeneratedName(entity) ? `${login} (${entity.name})` : entity.name;
+}
+
+const Summary = (request) =>
+	Properties([
+		["Requester", formatRequester(request)],
+		["Token", request.request_display_name],
+		["Request", h("code", null, `${request.request_operation} ${request.request_path}`)],
+		["Reason", request.reason || h("span", { class: "muted" }, "None")],
+		["Approvals", Factors(request)],
+	]);
+
+// The keys of a version 2 secret are one level down.
+function Data(data) {
+	const fields = Object.entries(data).flatMap(([name, value]) =>
+		isObject(value) && Object.keys(value).length
+			? Object.entries(value).map(([key, inner]) => [`${name}.${key}`, inner])
+			: [[name, value]],
+	);
+	const Value = (name, value, index) =>
+		value === REDACTED
+			? h("span", { class: "muted" }, "Hidden from you")
+			: SecretValue(name, value, `request ${index}`);
+	return [
+		h("h3", null, "What it sends"),
+		Properties(fields.map(([name, value], index) => [h("code", null, name), Value(name, value, index)])),
+	];
+}
+
+/** Show everything that the caller may see of a request, and approve it after a confirmation. */
+export async function approve(listed) {
+	const body = { accessor: listed.accessor };
+	const path = `${BASE}request`;
+	const canRead = (await loadCapabilities([path]))(path, "update");
+	const request = canRead ? (await send({ method: "POST", path, body, isExact: true })).data : listed;
+	async function run() {
+		const { data, warnings } = await write(`${BASE}authorize`, body);
+		if (warnings?.length) throw new Error(warnings.join("\n"));
+		announce(data.approved ? "Approved. The request can run now." : "Approved. The request needs further approvals.");
+	}
+	const text = () => [
+		Summary(request),
+		request.request_data && Data(request.request_data),
+		!canRead && h("p", { class: "help" }, `To see what it sends, your token needs update on ${path}.`),
+	];
+	await confirmAction({ title: "Approve this request?", text, action: "Approve", kind: "primary", run });
+	maskAll();
+}
+
+export async function deny(request) {
+	const state = { reason: "" };
+	const options = { help: "Optional. The requester sees it.", maxlength: REASON_CHARACTERS_MAX };
+	const isDone = await confirmAction({
+		title: "Deny this request?",
+		text: () => [Summary(request), TextField(state, "reason", "Why you deny it", options)],
+		action: "Deny",
+		run: () => write(`${BASE}deny`, { accessor: request.accessor, reason: state.reason.trim() }),
+	});
+	if (isDone) announce("Denied.");
+}
+
+export async function withdraw(request) {
+	const run = () => write(`${BASE}deny`, { accessor: request.accessor });
+	if (request.denial) await run();
+	else await confirmAction({ title: "Withdraw this request?", text: () => Summary(request), action: "Withdraw", run });
+}
