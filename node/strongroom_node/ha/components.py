@@ -13,6 +13,7 @@ from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.gateway import ForwardFunction, Gateway, GatewayHooks
 from strongroom_node.ha.join.admission import JoinSealInfo
+from strongroom_node.ha.leader_history import LeaderHistory
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
@@ -48,7 +49,7 @@ class CoreHooks:
 
 
 class _MemberLog(GatewayLog, ClusterLog, Protocol):
-    pass
+    def watch_leader(self, listener: Callable[[str | None], None]) -> None: ...
 
 
 class _MemberStore(ClusterStore, Protocol):
@@ -83,6 +84,9 @@ class ClusterComponents(ABC):
         self.ca_store = ClusterCAStore(store.barrier, now)
         self.roster = Roster(store.barrier, monotonic)
         self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
+        self.leader_history = LeaderHistory(now)
+        self.leader_history.record(store.log.leader)
+        store.log.watch_leader(self.leader_history.record)
         self.root_key_distributor = RootKeyDistributor(store, self._lock_out)
         self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.origin, now)

@@ -283,6 +283,18 @@ def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
     )
 
 
+def test_members_lists_the_changes_of_leader(strongroom, vault: FakeVault) -> None:
+    change = {"time": "2030-01-02T03:04:05.678Z", "node_id": "n1", "previous_node_id": "n0"}
+    vault.answer("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})
+    output = strongroom("operator", "members", "-leader-changes").out
+    assert output.splitlines()[2].split() == ["2030-01-02T03:04:05Z", "n1", "n0"]
+
+
+def test_members_reports_a_server_that_does_not_record_changes_of_leader(strongroom, vault: FakeVault) -> None:
+    vault.answer("GET", "sys/ha-status", {"nodes": []})
+    assert "does not record" in strongroom("operator", "members", "-leader-changes").err
+
+
 def test_members_table_fits_the_terminal_width(strongroom, vault: FakeVault) -> None:
     node = {"node_id": "node-1", "hostname": "vm", "api_address": "https://10.0.0.1:8200", "active_node": True}
     node |= {"version": "1.21.0+strongroom.0.2.20261226143648.g64e7ff18.ent", "disk_status": "ok"}

@@ -329,6 +329,9 @@ def test_step_down_seal_and_shutdown_transfer_leadership(tmp_path) -> None:
         assert cluster.health(second) == 503
         third = cluster.leader()
         assert third is not second
+        changes = cluster.root(third, "GET", "sys/ha-status?leader_changes=true").data["leader_changes"]
+        assert [change["node_id"] for change in changes[:3]] == [third.name, second.name, first.name]
+        assert changes[0]["previous_node_id"] == second.name
         write(cluster, first, "a", 2)
         cluster.stop(second)
         cluster.start(second)

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK
-from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.errors import OK, CommandFailed
+from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import format_bytes, format_seconds
@@ -28,7 +28,20 @@ TERMINAL_COLUMNS: Final = ("Node", "State", "API Address", "Version", "Disk", "L
 _BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.((?:g|src)[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
 
 
+def _print_leader_changes(context: Context) -> int:
+    changes = context.call("", "GET", "sys/ha-status", query={"leader_changes": "true"}).data().get("leader_changes")
+    if changes is None:
+        raise CommandFailed("The active node's version does not record changes of leader.")
+    if context.format != "table":
+        return print_value(context, changes)
+    rows = [[f"{change['time'][:19]}Z", change["node_id"], change["previous_node_id"] or ""] for change in changes]
+    context.streams.print_table(("Time", "Leader", "Previous Leader"), rows)
+    return OK
+
+
 def _run(context: Context) -> int:
+    if context.flags.get_bool("leader-changes"):
+        return _print_leader_changes(context)
     body = context.call("", "GET", "sys/ha-status").data()
     if context.format != "table":
         return print_value(context, body)
@@ -84,5 +97,8 @@ MEMBERS: Final = Command(
 compact table, in which Disk is the free space and Seen the age of the last
 echo. A pipe or file gets Vault's columns.""",
     _run,
-    flags=(FORMAT,),
+    flags=(
+        FORMAT,
+        Flag("leader-changes", "List the changes of leader that the active node saw since it started.", kind="bool"),
+    ),
 )

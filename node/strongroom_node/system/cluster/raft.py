@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.cluster import RaftCluster
+from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.parsing.durations import format_duration
@@ -37,9 +38,13 @@ async def read_configuration(engine: "SystemEngine", _request: Request) -> Respo
     return Response(data={"config": require_raft_cluster(engine).membership.configuration()})
 
 
-async def read_ha_status(engine: "SystemEngine", _request: Request) -> Response:
+async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
     """List the nodes of the cluster and show which one is active."""
-    return Response(data={"nodes": engine.core.cluster.list_nodes()}, flat=True)
+    cluster = engine.core.cluster
+    data = {"nodes": cluster.list_nodes()}
+    if request.get("leader_changes"):
+        data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterComponents) else []
+    return Response(data=data, flat=True)
 
 
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:
@@ -125,6 +130,9 @@ _SERVER = {"server_id": Text("Id of the node.")}
 PATHS = (
     Path(
         "ha-status",
+        fields={
+            "leader_changes": Bool("Add the changes of leader that the active node saw since it started.", query=True)
+        },
         read=read_ha_status,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL,
