@@ -15,6 +15,8 @@ INTERVAL_SECONDS: Final = 6 * HOUR
 GROUPS_MAX: Final = 1000
 """Groups in a stored census; the largest ones. With the longest paths, they fit into one record."""
 
+KINDS: Final = ("tokens", "leases", "secrets", "entities")
+
 
 class Group(NamedTuple):
     """The `tokens` of an auth mount, the `leases` of a path, the `secrets` of a KV mount, or all `entities`."""

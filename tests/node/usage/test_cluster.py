@@ -142,6 +142,7 @@ def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
     for words, expected_code, expected_text in [
         (("usage", "callers", "-since=1h"), 0, "auth/token/ role web"),
         (("usage", "requests", "-interval=day"), 0, "T00:00:00Z"),
+        (("usage", "growth", "-daily"), 0, "Entities"),
         (("usage", "growth"), 0, "secret/"),
         (("usage", "stale", "secret/"), 0, "No secret"),
         (("policy", "who", "read", PATHS[0]), 0, "auth/token/roles/web"),

@@ -67,18 +67,26 @@ def _report_requests(context: Context) -> int:
     data = fetch_report(context, "Error reporting requests", "GET", "sys/usage/requests", fields)
     if context.format != "table":
         return print_value(context, data)
-    titles = ("Requests", "Denied", "Logins")
+    return _print_series(context, data["series"], ("Requests", "Denied", "Logins"))
+
+
+def _print_series(context: Context, series: list[dict[str, Any]], titles: tuple[str, ...]) -> int:
+    names = [title.lower() for title in titles]
     rows = [
-        [format_time(point["time"]), *(f"{point[title.lower()]:,}" for title in titles)] for point in data["series"]
+        [format_time(point["time"]), *("" if point[name] is None else f"{point[name]:,}" for name in names)]
+        for point in series
     ]
     context.streams.print_table(("From", *titles), rows)
     return OK
 
 
 def _report_growth(context: Context) -> int:
-    data = fetch_report(context, "Error reporting growth", "GET", "sys/usage/growth", read_period(context))
+    fields = read_period(context) | ({"daily": "true"} if context.flags.get_bool("daily") else {})
+    data = fetch_report(context, "Error reporting growth", "GET", "sys/usage/growth", fields)
     if context.format != "table":
         return print_value(context, data)
+    if "series" in data:
+        return _print_series(context, data["series"], ("Tokens", "Leases", "Secrets", "Entities"))
     context.streams.print_line(f"Changes{format_period(data)}:\n" if data["from"] else "There is no census yet.\n")
     rows = [
         [
@@ -160,7 +168,7 @@ holds most of the new tokens and leases. Needs sudo on sys/usage/growth.
 
     $ vault usage growth -since=168h""",
     _report_growth,
-    flags=(FORMAT, LIMIT, declare_since("24h")),
+    flags=(FORMAT, LIMIT, declare_since("24h"), Flag("daily", "Show the totals of each day instead.", kind="bool")),
 )
 STALE: Final = Command(
     "[options] [PATH]",

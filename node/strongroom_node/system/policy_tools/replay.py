@@ -327,7 +327,10 @@ async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
     compiler, denials = _PolicyCompiler(engine, {}), []
     for counter in heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests):
         await engine.scans.wait_for_turn()
-        denials.append(query.describe_counter(counter) | await _describe_denial(engine, compiler, counter[0]))
+        policies = {"policies": sorted(set(_list_policy_names(engine, counter[0].caller)))}
+        denials.append(
+            query.describe_counter(counter) | policies | await _describe_denial(engine, compiler, counter[0])
+        )
     return query.respond(totals=totals, denials=denials)
 
 

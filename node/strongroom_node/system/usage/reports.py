@@ -13,7 +13,7 @@ from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR
 from strongroom_node.expiration.owners import OwnedLease, Owner
 from strongroom_node.policy.visibility import Visibility
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import AnyValue, Int, Text
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sdk.path import Path, Where
@@ -29,7 +29,7 @@ from strongroom_node.system.usage.query import (
     iter_in_slices,
     load_caller_acl,
 )
-from strongroom_node.usage.census import GROUPS_MAX, Group, classify_lease
+from strongroom_node.usage.census import GROUPS_MAX, KINDS, Group, classify_lease
 from strongroom_node.usage.last_reads import OVERFLOW, SecretID
 from strongroom_node.usage.rollup import DAY, MINUTE
 from strongroom_node.usage.totals import LOGIN, WATCH, Caller, Counter
@@ -152,14 +152,34 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     previous = {} if baseline is None else dict(baseline.sizes)
     groups = []
     async for group in iter_in_slices(engine, {*previous, *dict(sizes.most_common(GROUPS_MAX))}):
-        if (query.paths.is_visible if group.kind == "leases" else query.paths.is_mount_visible)(group.path):
+        if _is_group_visible(query, group):
             has_baseline = baseline is not None and (group in previous or len(previous) < GROUPS_MAX)
             change = sizes[group] - previous.get(group, 0) if has_baseline else None
             share = _describe_main_owner(engine, issued[group])
             groups.append({"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **share})
     groups.sort(key=lambda group: (-(group["change"] or 0), -group["size"], group["kind"], group["path"]))
     period = {"from": baseline and format_time(baseline.time), "to": format_time(int(end))}
-    return Response(data={**period, "groups": groups[:limit]}, warnings=warnings)
+    series = {"series": await _sum_daily_sizes(query, sizes)} if request.get("daily") else {}
+    return Response(data={**period, "groups": groups[:limit], **series}, warnings=warnings)
+
+
+def _is_group_visible(query: UsageQuery, group: Group) -> bool:
+    return (query.paths.is_visible if group.kind == "leases" else query.paths.is_mount_visible)(group.path)
+
+
+async def _sum_daily_sizes(query: UsageQuery, current_sizes: Tally[Group]) -> list[dict[str, Any]]:
+    """Sum the visible groups by kind for each UTC day: from its last census, or as None if it has none."""
+    censuses, today = query.engine.components.usage.censuses, int(query.engine.components.now()) // DAY * DAY
+    last_times = {time // DAY * DAY: time for time in censuses.list_times()}
+    series = []
+    for day in range(int(query.since) // DAY * DAY, today + 1, DAY):
+        census = censuses.find(last_times[day]) if day in last_times else None
+        sizes = current_sizes.most_common(GROUPS_MAX) if day == today else None if census is None else census.sizes
+        totals: Tally[str] = Tally()
+        async for group, size in iter_in_slices(query.engine, sizes or ()):
+            totals[group.kind] += size if _is_group_visible(query, group) else 0
+        series.append({"time": format_time(day), **{kind: None if sizes is None else totals[kind] for kind in KINDS}})
+    return series
 
 
 def _describe_main_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[str, Any]:
@@ -238,7 +258,11 @@ PATHS: Final = (
     ),
     Path(
         "usage/growth",
-        fields={"since": declare_since(DAY, query=True), "limit": _LIMIT},
+        fields={
+            "since": declare_since(DAY, query=True),
+            "limit": _LIMIT,
+            "daily": Bool("Add the totals of each day as `series`.", query=True),
+        },
         read=report_growth,
         sudo=True,
         where=Where.ACTIVE,
@@ -247,6 +271,7 @@ PATHS: Final = (
             "from": Text("Time of the census that sizes are compared with; null if there is none yet."),
             "to": Text("Time of the sizes."),
             "groups": AnyValue("Groups, with kind, path, size, change, owner and owner_share."),
+            "series": AnyValue("With `daily`: days, oldest first, with time, tokens, leases, secrets and entities."),
         },
         help="Show how the numbers of tokens, leases, secrets and entities have changed.",
     ),

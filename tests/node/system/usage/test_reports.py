@@ -83,6 +83,16 @@ async def test_growth_report_compares_with_the_stored_usage_census_and_names_the
     assert {group["path"] for group in hidden} == {"", "auth/token/"}
 
 
+async def test_daily_growth_has_a_gap_for_a_day_without_a_census_and_omits_hidden_mounts(node):
+    await write_secrets(node, "a")
+    await pass_time(node, 0)
+    await pass_time(node, 2 * DAY)
+    await write_secrets(node, "b", "c")
+    for token, sizes in (("root", [None, 1, None, 3]), (await create_operator(node), [None, 0, None, 0])):
+        series = (await report(node, "growth", token, since=3 * DAY, daily=True)).data["series"]
+        assert [point["secrets"] for point in series] == sizes
+
+
 async def test_scan_that_exceeds_its_deadline_is_reported_as_incomplete(node, monkeypatch):
     await log_in(node, "web")
     await pass_time(node, 0)
