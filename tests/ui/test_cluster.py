@@ -114,3 +114,32 @@ def test_the_cluster_page_shows_both_sites(open_tab, tmp_path):
         expect(rows.filter(has_text="west")).to_contain_text(re.compile("Secondary.*(?<!dis)connected"))
         sites.set_partitioned(True)
         expect(rows.filter(has_text="west")).to_contain_text("disconnected")
+
+
+def test_an_operator_steps_the_leader_down_removes_a_node_and_seals_one(open_tab, tmp_path):
+    with running_ui_cluster(tmp_path) as nodes:
+        first = nodes.leader()
+        tab = open_tab(first.address, bypass_csp=True)
+        tab.allow("status of 50")
+        tab.log_in(nodes.token, "sys/ha-status")
+        tab.expect_text("Healthy: 1 of 3 nodes can fail")
+        tab.click("Step down")
+        tab.click("Step down")
+        second = nodes[wait_for_new_leader(tab, first.name)]
+        latest = tab.page.get_by_role("table", name="Changes of leader").locator("tbody tr").first
+        expect(latest).to_contain_text(second.name + first.name)
+        expect(tab.page.get_by_role("figure")).to_have_count(3)
+        [third] = [node for node in nodes if node not in (first, second)]
+        tab.page.get_by_role("row").filter(has_text=third.address).get_by_role("button", name="Remove").click()
+        expect(tab.page.get_by_role("dialog")).to_contain_text("Afterwards, no node can fail")
+        tab.page.get_by_label("to confirm").fill(third.name)
+        tab.click("Remove")
+        tab.expect_text("Healthy: no node can fail")
+        servers = API(second.address, nodes.token).read("sys/storage/raft/configuration")["config"]["servers"]
+        assert {server["node_id"] for server in servers} == {first.name, second.name}
+        tab.click("Seal this node")
+        expect(tab.page.get_by_role("dialog")).to_contain_text(re.compile(f"Seal {first.name}.*Expect an outage"))
+        tab.click("Seal")
+        expect(tab.page.get_by_label("Unseal key share")).to_be_visible()
+        assert [node.request("GET", "sys/seal-status").body["sealed"] for node in (first, second)] == [True, False]
+        tab.page.close()

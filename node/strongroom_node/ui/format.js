@@ -52,6 +52,12 @@ export function formatRelative(time, now = Date.now()) {
 export const formatTime = (time) =>
 	new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
 
+/** @param {number} bytes */
+export function formatBytes(bytes) {
+	const power = Math.min(4, Math.floor(Math.log2(bytes || 1) / 10));
+	return `${Number((bytes / 1024 ** power).toFixed(1))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
 export const pluralize = (count, noun, plural = `${noun}s`) =>
 	`${count.toLocaleString("en")} ${count === 1 ? noun : plural}`;
 

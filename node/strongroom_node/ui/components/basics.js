@@ -25,6 +25,7 @@ const ICONS = {
 	group: `${circle(9, 8, 3.5)}M2 20c1-7 13-7 14 0M16 5a3.5 3.5 0 0 1 0 6.5M18 15c2 1 3.5 2.5 4 5`,
 	shield: "M12 3l8 3c0 8-2 12-8 15-6-3-8-7-8-15z",
 	cluster: `${circle(12, 5, 2.5)}${circle(5, 18, 2.5)}${circle(19, 18, 2.5)}M11 8l-5 8M13 8l5 8M8 18h8`,
+	chart: "M4 4v16h16M9 16v-5M14 16V7M19 16v-7",
 	archive: "M3 5h18v4H3zM5 9v11h14V9M10 13h4",
 	settings: `M4 7h9M19 7h1M4 17h1M11 17h9${circle(16, 7, 2.5)}${circle(8, 17, 2.5)}`,
 	search: `${circle(11, 11, 6)}M16 16l5 5`,

@@ -9,13 +9,13 @@ import { Table } from "./table.js";
 const COLOR_COUNT = 5; // see chart.css
 const DAY_MS = 86_400_000;
 const BAR_GAP = 0.2; // of the width of one time
-const TIME_LABEL_COUNT = 4;
+const TIME_LABEL_SHARES = [1 / 6, 1 / 2, 5 / 6]; // more labels would overlap on a phone
 
 const exact = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 2 });
 
 /** Return the round number at the top of an axis that reaches `value`. Half of it is round too. */
-export function findAxisTop(value) {
+function findAxisTop(value) {
 	const power = 10 ** Math.floor(Math.log10(Math.max(value, 2)));
 	return power * [2, 4, 6, 8, 10].find((factor) => factor * power >= value);
 }
@@ -57,11 +57,9 @@ const drawLines = (series, top) =>
 	);
 
 function TimeAxis(times, formatTime) {
-	const step = Math.ceil(times.length / TIME_LABEL_COUNT);
-	const Label = (time, x) =>
-		x % step === Math.floor(step / 2) &&
-		h("span", { style: { left: `${(100 * (x + 0.5)) / times.length}%` } }, formatTime(time));
-	return h("div", { class: "chart-times", "aria-hidden": true }, times.map(Label));
+	const positions = [...new Set(TIME_LABEL_SHARES.map((share) => Math.floor(share * times.length)))];
+	const Label = (x) => h("span", { style: { left: `${(100 * (x + 0.5)) / times.length}%` } }, formatTime(times[x]));
+	return h("div", { class: "chart-times", "aria-hidden": true }, positions.map(Label));
 }
 
 /**

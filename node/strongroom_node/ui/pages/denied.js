@@ -224,7 +224,8 @@ function Form(state, can) {
 
 export default async function openDenied({ query, signal }) {
 	const operation = OPERATIONS.includes(query.operation) ? query.operation : "read";
-	const state = { signal, path: query.path ?? "", operation, subject: "", value: "" };
+	const subject = query.policies ? "policies" : "";
+	const state = { signal, path: query.path ?? "", operation, subject, value: query.policies ?? "" };
 	const [can] = await Promise.all([loadCapabilities([PATH, ALIASES]), state.path && explain(state)]);
 	const Outcome = () =>
 		state.result

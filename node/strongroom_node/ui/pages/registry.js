@@ -140,6 +140,15 @@ export const PAGES = [
 		load: () => import("./backups.js"),
 	},
 	{
+		id: "usage",
+		path: "sys/usage/callers",
+		matches: (path) => /^sys\/usage\/(denials|growth|stale)$/.test(path),
+		endpoint: "sys/usage/callers",
+		menu: { group: "Operations", title: "Usage", icon: "chart" },
+		needs: ["sys/usage/callers", "read", "sudo"],
+		load: () => import("./usage/index.js"),
+	},
+	{
 		id: "leases",
 		path: "sys/leases/owners/",
 		matches: (path) => `${path}/`.startsWith("sys/leases/owners/"),
@@ -159,12 +168,13 @@ export const PAGES = [
 	{
 		id: "audit",
 		path: "sys/audit-find",
+		matches: (path) => path === "sys/audit",
 		endpoint: "sys/audit-find",
 		menu: { group: "Operations", title: "Audit log", icon: "eye" },
 		needs: ["sys/audit-find", "update", "sudo"],
 		secretTab: { title: "Audit", query: (path) => ({ path }) },
-		load: () => import("./audit.js"),
-		examples: ["sys/audit-find?path=secret/team/db"],
+		load: () => import("./audit/index.js"),
+		examples: ["sys/audit"],
 	},
 	{
 		id: "share",
@@ -172,6 +182,24 @@ export const PAGES = [
 		menu: { group: "Administration", title: "Share a value", icon: "link" },
 		needs: ["sys/wrapping/wrap", "update"],
 		load: () => import("./share/create.js"),
+	},
+	{
+		id: "namespaces",
+		path: "sys/namespaces/",
+		matches: (path) => /^sys\/namespaces(\/[^/]+\/?)?$/.test(path),
+		endpoint: "sys/namespaces",
+		menu: { group: "Administration", title: "Namespaces", icon: "folder" },
+		needs: ["sys/namespaces/", "list"],
+		load: () => import("./namespaces/index.js"),
+	},
+	{
+		id: "sync",
+		path: "sys/sync/destinations/",
+		matches: (path) => `${path}/`.startsWith("sys/sync/destinations/"),
+		endpoint: "sys/sync/destinations",
+		menu: { group: "Administration", title: "Sync", icon: "cloud" },
+		needs: ["sys/sync/destinations/", "list"],
+		load: () => import("./sync/index.js"),
 	},
 	// Pages with a path of their own go above this line.
 	{

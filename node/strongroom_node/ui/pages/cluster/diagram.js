@@ -2,10 +2,8 @@
 
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
-import { HISTORY_MS } from "./monitor.js";
 
 const NAME_CHARACTERS_MAX = 14;
-const SPARK = { width: 64, height: 14, entriesMin: 10 }; // a lag of a few entries stays flat
 const SYMBOLS = { ok: "M-7 1l5 4 9-10", warning: "M0-8v9M0 7v.1", danger: "M-6-6l12 12M6-6l-12 12" };
 
 export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
@@ -13,22 +11,7 @@ export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
 	return entries ? `${pluralize(entries, "entry", "entries")}, ${seconds} s` : "in sync";
 }
 
-function Sparkline(id, history) {
-	const samples = history.map(({ time, nodes }) => [time, nodes.find((node) => node.id === id)?.lag_entries ?? 0]);
-	const top = Math.max(SPARK.entriesMin, ...samples.map(([, lag]) => lag));
-	const points = samples.map(
-		([time, lag]) =>
-			`${SPARK.width * (0.5 - (history.at(-1).time - time) / HISTORY_MS)},${(-SPARK.height * lag) / top}`,
-	);
-	return h(
-		"g",
-		{ transform: "translate(0 78)" },
-		h("path", { class: "axis", d: `M${-SPARK.width / 2} 0h${SPARK.width}` }),
-		h("polyline", { points: [points[0], ...points].join(" ") }),
-	);
-}
-
-export function Diagram({ nodes, history, isStale }) {
+export function Diagram({ nodes, isStale }) {
 	const standbys = nodes.filter((node) => !node.active_node);
 	const isRing = standbys.length > 2;
 	const width = innerWidth < 960 ? 326 : 640;
@@ -71,9 +54,8 @@ export function Diagram({ nodes, history, isStale }) {
 				node.id.length > NAME_CHARACTERS_MAX ? `…${node.id.slice(1 - NAME_CHARACTERS_MAX)}` : node.id,
 			),
 			h("text", { y: 60 }, isStale ? "" : node.role),
-			!node.active_node && Sparkline(node.id, history),
 		);
-	const height = 2 * radius.y + 130;
+	const height = 2 * radius.y + 110;
 	return h(
 		"svg",
 		{

@@ -26,7 +26,18 @@ function countTolerance(nodes, autopilot, isRaft) {
 	return Math.min(autopilot.failure_tolerance, voters - Math.floor(autopilot.voters.length / 2) - 1);
 }
 
-/** Return `{nodes, tone, title, detail}`. Each node gains an `id`, a `role`, a `tone` and a `status`. */
+/**
+ * Return how many nodes of an assessed Raft cluster could fail once a node is removed, or null if the voters are unknown.
+ * @param {{nodes: any[], tolerance?: number | null}} cluster
+ * @param {string} id
+ */
+export function countToleranceWithout({ nodes, tolerance }, id) {
+	if (tolerance == null) return null;
+	const voters = nodes.filter((node) => node.id !== id && node.role !== "Non-voter");
+	return voters.filter((node) => node.tone !== "danger").length - Math.floor(voters.length / 2) - 1;
+}
+
+/** Return `{nodes, tolerance, tone, title, detail}`. Each node gains an `id`, a `role`, a `tone` and a `status`. */
 export function assessCluster({ members, autopilot, isRaft, now }) {
 	const nodes = members.map((node) => {
 		const id = node.node_id ?? node.api_address;
@@ -51,6 +62,6 @@ export function assessCluster({ members, autopilot, isRaft, now }) {
 				? `${tolerance} of ${total} can fail`
 				: "no node can fail without an outage";
 	const count = `${healthy} of ${total} healthy`;
-	if (healthy === nodes.length) return { nodes, tone: "ok", title: "Healthy", detail: margin ?? count };
-	return { nodes, tone: "warning", title: "Degraded", detail: margin ? `${count}, ${margin}` : count };
+	if (healthy === nodes.length) return { nodes, tolerance, tone: "ok", title: "Healthy", detail: margin ?? count };
+	return { nodes, tolerance, tone: "warning", title: "Degraded", detail: margin ? `${count}, ${margin}` : count };
 }

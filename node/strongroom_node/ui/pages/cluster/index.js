@@ -1,20 +1,22 @@
-// The cluster: a summary, a live diagram and a table of the nodes.
+// The cluster: a summary, a live diagram, the nodes with their actions, charts, and the changes of leader.
 
+import { loadCapabilities } from "../../api.js";
 import { Badge, Notice } from "../../components/basics.js";
-import { Empty, Failure, Page, Time } from "../../components/page.js";
+import { Empty, Failure, Page, Section, Time } from "../../components/page.js";
+import { Moment } from "../../components/record.js";
 import { Table } from "../../components/table.js";
+import { formatBytes } from "../../format.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
+import { NodeAction, REMOVE_PEER, SEAL, SealButton, STEP_DOWN } from "./actions.js";
+import { REQUESTS, startCharts } from "./charts.js";
 import { Diagram, formatLag } from "./diagram.js";
+import { METRICS } from "./metrics.js";
 import { AUTOPILOT, CLUSTERED_STORAGES, cluster, isClustered, poll } from "./monitor.js";
 
 const POLL_INTERVAL_MS = 2000;
 
-function formatDisk({ disk_free_bytes: bytes }) {
-	if (bytes == null) return "unknown";
-	const power = Math.min(4, Math.floor(Math.log2(bytes || 1) / 10));
-	return `${(bytes / 1024 ** power).toFixed(power && 1)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
-}
+const formatDisk = ({ disk_free_bytes: bytes }) => (bytes == null ? "unknown" : formatBytes(bytes));
 
 // A sealed node looks unreachable, and its own UI unseals it. Nodes report their addresses, so check the scheme.
 const Address = ({ api_address: address }) =>
@@ -22,19 +24,23 @@ const Address = ({ api_address: address }) =>
 		? h("a", { href: `${address.replace(/\/$/, "")}/ui/#sys/ha-status`, target: "_blank" }, address)
 		: address;
 
-function Nodes({ nodes, isStale }) {
+function Nodes({ nodes, isStale }, can) {
 	return Table({
 		label: "Nodes",
 		rows: nodes,
 		key: (node) => node.id,
 		columns: [
-			{ title: "Node", cell: (node) => h("strong", null, node.id) },
+			{
+				title: "Node",
+				class: "cluster-node",
+				cell: (node) => [h("strong", null, node.id), h("div", null, Address(node))],
+			},
 			{ title: "Status", cell: (node) => (isStale ? Badge("", "Unknown") : Badge(node.tone, node.status)) },
 			{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
 			{ title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
 			{ title: "Free disk", cell: formatDisk },
 			{ title: "Version", cell: (node) => node.version?.replace(/^.*strongroom\.|\.ent$/g, "") },
-			{ title: "Address", cell: Address },
+			{ title: "Actions", class: "end", cell: (node) => NodeAction(can, node) },
 		],
 	});
 }
@@ -63,8 +69,23 @@ function Sites(site) {
 	];
 }
 
-function Content() {
-	const { nodes, history, tone, title, detail, error, isStale, site } = cluster;
+const LeaderChanges = (changes) =>
+	Section(
+		{ title: "Changes of leader" },
+		Table({
+			label: "Changes of leader",
+			rows: changes,
+			columns: [
+				{ title: "Time", cell: (change) => Moment(change.time) },
+				{ title: "New leader", cell: (change) => change.node_id },
+				{ title: "Previous leader", cell: (change) => change.previous_node_id ?? "–" },
+			],
+		}),
+		h("p", { class: "help" }, "As the current leader has seen them since it started."),
+	);
+
+function Content({ can, Charts }) {
+	const { nodes, history, tone, title, detail, error, isStale, site, leaderChanges } = cluster;
 	if (error?.status === 403) return Failure(error);
 	return [
 		h("div", { "aria-live": "polite" }, Notice(tone, h("strong", null, title), `: ${detail}`)),
@@ -73,18 +94,14 @@ function Content() {
 				"div",
 				{ class: "card" },
 				Diagram(cluster),
-				h(
-					"p",
-					{ class: "help" },
-					isStale
-						? ["Last updated ", Time(history.at(-1).time), ". Retrying…"]
-						: "Live. The line below each standby shows its lag in the last two minutes.",
-				),
+				isStale && h("p", { class: "help" }, "Last updated ", Time(history.at(-1).time), ". Retrying…"),
 			),
-			Nodes(cluster),
+			Nodes(cluster, can),
 			nodes.some((node) => node.status === "Unreachable") &&
 				h("p", { class: "muted" }, "An unreachable node may be sealed. Open its address to unseal it."),
 			site?.state && Sites(site),
+			Charts?.(),
+			leaderChanges?.length > 0 && LeaderChanges(leaderChanges),
 		],
 	];
 }
@@ -100,13 +117,30 @@ export default async function openCluster(page) {
 			path: AUTOPILOT,
 			cli: ["operator", "raft", "autopilot", "state"],
 		},
+		{ label: "List the changes of leader", method: "GET", path: "sys/ha-status", query: { leader_changes: true } },
+		{ label: "Step down", method: "POST", path: STEP_DOWN, sudo: true, cli: ["operator", "step-down"] },
+		{ label: "Seal a node", method: "POST", path: SEAL, sudo: true, cli: ["operator", "seal"] },
 	];
 	if (!hasCluster) {
+		const actions = SealButton(await loadCapabilities([SEAL]), hasCluster);
 		const text = `Its storage, ${storage}, has no standbys. High availability needs raft, postgresql or mysql storage.`;
 		return () =>
-			Page({ title: "Cluster", requests }, Empty({ icon: "cluster", title: "This server is a single node", text }));
+			Page(
+				{ title: "Cluster", requests, actions },
+				Empty({ icon: "cluster", title: "This server is a single node", text }),
+			);
 	}
-	await poll();
-	page.every(POLL_INTERVAL_MS, poll);
-	return () => Page({ title: "Cluster", badge: Badge("", CLUSTERED_STORAGES[storage]), requests }, Content());
+	const controls = { can: (..._pathAndCapabilities) => false, Charts: null };
+	// The lookup of capabilities needs a leader, and the page must also open without one.
+	async function refresh() {
+		await poll();
+		if (controls.Charts || cluster.isStale) return;
+		const can = await loadCapabilities([STEP_DOWN, REMOVE_PEER, SEAL, REQUESTS, METRICS]).catch(() => null);
+		if (can) Object.assign(controls, { can, Charts: startCharts(page, can) });
+	}
+	await refresh();
+	page.every(POLL_INTERVAL_MS, refresh);
+	const badge = Badge("", CLUSTERED_STORAGES[storage]);
+	return () =>
+		Page({ title: "Cluster", badge, requests, actions: SealButton(controls.can, hasCluster) }, Content(controls));
 }

@@ -28,12 +28,12 @@ async function load(signal) {
 	if (!(await read("sys/leader", {}, signal)).leader_address) return null;
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
-	const [{ nodes }, autopilot, site] = await Promise.all([
-		read("sys/ha-status", {}, signal),
+	const [{ nodes, leader_changes: leaderChanges }, autopilot, site] = await Promise.all([
+		read("sys/ha-status", { leader_changes: true }, signal),
 		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null,
 		read("sys/replication/dr/status", {}, signal).catch(() => null),
 	]);
-	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site };
+	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site, leaderChanges };
 }
 
 /** Update `cluster`. Callers share a poll that is in flight. */

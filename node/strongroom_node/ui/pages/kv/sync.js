@@ -1,33 +1,23 @@
 // The external stores that a secret is synced to.
 
-import { list, loadCapabilities, send, write } from "../../api.js";
-import { Badge, Button, Field, Options } from "../../components/basics.js";
+import { loadCapabilities, send, write } from "../../api.js";
+import { Button, Field, Options } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Time } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h, redraw } from "../../render.js";
+import { DESTINATIONS, listDestinations, STORES, Status } from "../sync/stores.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions, SYNC_STATUS_PATH } from "./store.js";
 
-const DESTINATIONS = "sys/sync/destinations/";
 const POLL_INTERVAL_MS = 2000;
-const STORES = { "aws-sm": "AWS Secrets Manager", "azure-kv": "Azure Key Vault", "gcp-sm": "Google Secret Manager" };
-const STATES = { SYNCED: ["ok", "Synced"], PENDING: ["info", "Pending"], UNSYNCED: ["", "Not synced"] };
 
 const formatPath = ({ type, name }, action) => `${DESTINATIONS}${type}/${name}/associations/${action}`;
 const formatDestination = ({ type, name }) => `${name} (${STORES[type] ?? type})`;
 
-async function listDestinations() {
-	if (!(await loadCapabilities([DESTINATIONS]))(DESTINATIONS, "list")) return [];
-	const { key_info: names } = await list(DESTINATIONS);
-	return Object.keys(names).flatMap((type) => names[type].map((name) => ({ type: type.replace(/\/$/, ""), name })));
-}
-
-function Status({ sync_status: status, error }) {
-	const [tone, text] = STATES[status] ?? ["danger", "Failed"];
-	return [Badge(tone, text), error && h("p", { class: "help" }, error)];
-}
+const listPermittedDestinations = async () =>
+	(await loadCapabilities([DESTINATIONS]))(DESTINATIONS, "list") ? listDestinations() : [];
 
 export async function openSync(page, secret) {
 	const fields = { mount: secret.mount.path.slice(0, -1), secret_name: secret.name };
@@ -37,7 +27,7 @@ export async function openSync(page, secret) {
 		rows = Object.values((await send({ ...request, signal: page.signal }))?.data.associated_destinations ?? {});
 		redraw();
 	}
-	const [may, destinations] = await Promise.all([loadPermissions(secret), listDestinations(), refresh()]);
+	const [may, destinations] = await Promise.all([loadPermissions(secret), listPermittedDestinations(), refresh()]);
 	const can = await loadCapabilities(
 		[...destinations, ...rows].flatMap((row) => [formatPath(row, "set"), formatPath(row, "remove")]),
 	);

@@ -1,0 +1,18 @@
+// The audit log: a search of the requests, and the devices that record them.
+
+import { loadCapabilities } from "../../api.js";
+import { link } from "../../router.js";
+import { DEVICES, openDevices } from "./devices.js";
+import { FIND } from "./entries.js";
+import { openSearch } from "./search.js";
+
+export default async function openAudit(page) {
+	const can = await loadCapabilities([FIND, DEVICES]);
+	const Tab = (text, path) => ({ text, href: link(path), isCurrent: page.path === path });
+	const tabs = [
+		can(FIND, "update", "sudo") && Tab("Requests", FIND),
+		can(DEVICES, "read", "sudo") && Tab("Devices", DEVICES),
+	];
+	const header = { title: "Audit log", tabs: tabs.every(Boolean) ? tabs : null };
+	return page.path === FIND ? openSearch(page, header, can) : openDevices(page, header);
+}

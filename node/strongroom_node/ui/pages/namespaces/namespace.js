@@ -1,0 +1,136 @@
+// One child namespace: its usage and limits, and the actions that lock and delete it.
+
+import { list, loadCapabilities, read, remove, write } from "../../api.js";
+import { refreshNamespaces } from "../../catalog.js";
+import { Button, Notice } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
+import { TextField } from "../../components/job_form.js";
+import { Empty, Page, Section, splitCrumbs } from "../../components/page.js";
+import { SecretValue } from "../../components/secret_value.js";
+import { createShownOnce } from "../../components/shown_once.js";
+import { announce } from "../../components/status.js";
+import { Properties } from "../../components/table.js";
+import { formatBytes, pluralize } from "../../format.js";
+import { h } from "../../render.js";
+import { link, navigate, reload } from "../../router.js";
+import { editLimits, LIMITS } from "./limits.js";
+import { NAMESPACES, RESOURCES, resolveNamespace, State, USAGE, Usage } from "./usage.js";
+
+const LOCK = `${NAMESPACES}api-lock/lock/`;
+const UNLOCK = `${NAMESPACES}api-lock/unlock/`;
+const POLL_INTERVAL_MS = 3000;
+
+function lock(state) {
+	const { name } = state;
+	async function run() {
+		state.unlockKey = (await write(LOCK + name)).data.unlock_key;
+		state.once.hold("unlock key", state.unlockKey);
+		state.record.locked = true;
+	}
+	const text = `Every request to ${name} and to the namespaces below it fails until you unlock it, including logins. Leases still expire.`;
+	return confirmAction({ title: `Lock ${name}?`, text, action: "Lock", run });
+}
+
+async function unlock({ name, can, once, unlockKey }) {
+	const form = { key: unlockKey };
+	const hasSudo = can(UNLOCK + name, "sudo");
+	const help = hasSudo && "Your token has sudo, so it needs no key unless the lock was set from further up.";
+	const text = () => TextField(form, "key", "Unlock key", { type: "password", required: !hasSudo, help });
+	const run = () => write(UNLOCK + name, { unlock_key: form.key.trim() });
+	if (!(await confirmAction({ title: `Unlock ${name}`, text, action: "Unlock", kind: "primary", run }))) return;
+	once.release();
+	announce(`Unlocked ${name}.`);
+	reload();
+}
+
+async function deleteNamespace({ name, usage, once }) {
+	const text = usage
+		? `This revokes ${pluralize(usage.leases, "lease")}, and erases ${pluralize(usage.mounts, "mount")} and ${formatBytes(usage.bytes)} of data.`
+		: "This revokes all of its leases, and erases all of its data.";
+	const run = () => remove(NAMESPACES + name);
+	if (!(await confirmAction({ title: `Delete ${name}?`, text, action: "Delete", name, run }))) return;
+	once.release();
+	await refreshNamespaces();
+	announce(`Started deleting ${name}.`);
+	navigate(NAMESPACES);
+}
+
+function Actions(state) {
+	const { name, record, usage, can } = state;
+	if (record.tainted) return null;
+	return [
+		// The server deletes only a namespace without children.
+		!usage?.namespaces &&
+			can(NAMESPACES + name, "delete") &&
+			Button({ kind: "danger", icon: "trash", onclick: () => deleteNamespace(state) }, "Delete"),
+		record.locked
+			? can(UNLOCK + name, "update") && Button({ kind: "primary", onclick: () => unlock(state) }, "Unlock")
+			: [
+					can(LOCK + name, "update") && Button({ icon: "lock", onclick: () => lock(state) }, "Lock"),
+					Button({ kind: "primary", href: link("", { namespace: resolveNamespace(name) }) }, "Open"),
+				],
+	];
+}
+
+function Limits({ name, usage, record, can }) {
+	const canEdit = !record.tainted && can(LIMITS + name, "update");
+	const actions = canEdit && Button({ icon: "edit", onclick: () => editLimits(name, usage) }, "Edit limits");
+	const Value = (resource) => [
+		Usage(usage, resource),
+		!usage[`max_${resource}`] && h("span", { class: "muted" }, ", no limit"),
+	];
+	return Section(
+		{ title: "Usage and limits", actions },
+		Properties([
+			...Object.entries(RESOURCES).map(([resource, title]) => [title, Value(resource)]),
+			["Request rate", usage.rate ? `At most ${usage.rate.toLocaleString("en")} per second on each node` : "No limit"],
+		]),
+		usage.namespaces > 0 &&
+			h("p", { class: "help" }, "These include the namespaces below it. Delete those before this one."),
+	);
+}
+
+const Details = ({ id, path, custom_metadata: metadata }) =>
+	Section(
+		{ title: "Details" },
+		Properties([["Path", h("code", null, path)], ["ID", h("code", null, id)], ...Object.entries(metadata ?? {})]),
+	);
+
+const Deletion = ({ leases_left: count }) =>
+	Notice(
+		"warning",
+		`Leases left to revoke: ${count}. The deletion waits while an external system rejects a revocation.`,
+	);
+
+/** @type {(page: any, name: string) => Promise<() => unknown>} */
+export async function openNamespace(page, name) {
+	const path = NAMESPACES + name;
+	const can = await loadCapabilities([path, USAGE, LIMITS + name, LOCK + name, UNLOCK + name]);
+	// Only the parent's listing has the usage of a locked namespace.
+	const [record, usages] = await Promise.all([
+		read(path, {}, page.signal),
+		can(USAGE, "list") ? list(USAGE, { after: name.slice(0, -1) }, page.signal) : null,
+	]);
+	const state = { name, can, record, usage: usages?.key_info[`${name}/`], unlockKey: "", once: createShownOnce(page) };
+	const refresh = async () => (state.record = await read(path, {}, page.signal).catch(() => state.record));
+	page.every(POLL_INTERVAL_MS, () => state.record?.tainted && refresh());
+	const requests = () => [
+		{ label: "Read the namespace", method: "GET", path },
+		{ label: "Set a limit", method: "POST", path: LIMITS + name, body: { max_leases: state.usage?.max_leases ?? 0 } },
+		{ label: "Lock it", method: "POST", path: LOCK + name },
+	];
+	const header = { title: name, crumbs: splitCrumbs(NAMESPACES, path) };
+	return () =>
+		state.record
+			? Page(
+					{ ...header, badge: State(state.record), actions: Actions(state), requests },
+					state.record.tainted && Deletion(state.record),
+					state.unlockKey && [
+						state.once.view(),
+						Properties([["Unlock key", SecretValue("unlock key", state.unlockKey)]]),
+					],
+					state.usage && Limits(state),
+					Details(state.record),
+				)
+			: Page(header, Empty({ icon: "search", title: "This namespace does not exist" }));
+}

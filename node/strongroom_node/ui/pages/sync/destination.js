@@ -1,0 +1,116 @@
+// One sync destination: the status of each of its secrets, and its settings.
+
+import { loadCapabilities, read } from "../../api.js";
+import { Badge, Button } from "../../components/basics.js";
+import { Empty, Page, Section, Time } from "../../components/page.js";
+import { reportErrors } from "../../components/status.js";
+import { Properties, Table } from "../../components/table.js";
+import { formatLabel, formatValue } from "../../format.js";
+import { h } from "../../render.js";
+import { link } from "../../router.js";
+import { addSecret, deleteDestination, retrySecrets, stopSyncing } from "./changes.js";
+import { loadPauseNotice } from "./pause.js";
+import { Counts, DESTINATIONS, formatDestinationPath, getState, listSecrets, STORES, Status } from "./stores.js";
+
+const POLL_INTERVAL_MS = 5000;
+const ROWS_MAX = 200;
+const FILTER_FROM = 10;
+
+function RetryButton(state, secrets, text, kind) {
+	const onclick = reportErrors(async () => {
+		state.isRetrying = true;
+		await retrySecrets(state, secrets).finally(() => (state.isRetrying = false));
+	});
+	return Button({ kind, busy: state.isRetrying, onclick }, text);
+}
+
+const Name = ({ path, copies }) => [
+	h("a", { class: "mono", href: link(path) }, path),
+	h("p", { class: "help" }, copies.length > 1 ? `${copies[0]} and ${copies.length - 1} more` : copies[0]),
+];
+
+function Secrets(state) {
+	const { secrets, may } = state;
+	const text = "Add one here, or on the Sync tab of a secret.";
+	if (!secrets.length) return Empty({ icon: "cloud", title: "No secret is synced here", text });
+	const failed = secrets.filter((row) => getState(row) === "Failed");
+	const Actions = (row) =>
+		h(
+			"div",
+			{ class: "actions" },
+			may.add && getState(row) === "Failed" && RetryButton(state, [row], "Retry", "quiet"),
+			may.remove && Button({ kind: "quiet danger", onclick: () => stopSyncing(state, row) }, "Stop syncing"),
+		);
+	const columns = [
+		{ title: "Secret", class: "sync-cell", cell: Name },
+		{ title: "Status", class: "sync-cell", cell: Status },
+		{ title: "Updated", class: "sync-time", cell: (row) => Time(row.updated_at) },
+		{ title: "Actions", class: "end", cell: Actions },
+	];
+	const rows = secrets.filter((row) => row.path.toLowerCase().includes(state.filter.toLowerCase()));
+	const oninput = (event) => (state.filter = event.target.value);
+	const filter = { class: "filter", type: "search", "aria-label": "Filter", placeholder: "Filter", oninput };
+	return Section(
+		{
+			title: "Secrets",
+			actions: [Counts(secrets), may.add && failed.length > 1 && RetryButton(state, failed, "Retry all failed")],
+		},
+		(secrets.length > FILTER_FROM || Boolean(state.filter)) && h("input", { ...filter, value: state.filter }),
+		Table({ label: "Secrets", columns, rows, key: (row) => row.path, limit: ROWS_MAX }),
+		rows.length > ROWS_MAX && h("p", { class: "help" }, `The first ${ROWS_MAX} are shown, failed ones first.`),
+	);
+}
+
+function Settings({ path, may }, { connection_details: details, options }) {
+	const Value = (value) => h("code", null, formatValue(value));
+	const pairs = Object.entries({ ...details, ...options }).filter(([, value]) => formatValue(value) !== "{}");
+	return Section(
+		{ title: "Settings", actions: may.edit && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit") },
+		Properties(pairs.map(([name, value]) => [formatLabel(name), Value(value)])),
+	);
+}
+
+/** @type {(page: any, destination: import("./stores.js").Destination) => Promise<() => unknown>} */
+export async function openDestination(page, destination) {
+	const { signal } = page;
+	const { type, name } = destination;
+	const path = formatDestinationPath(destination);
+	const statusPath = `${path}/associations`;
+	const [settings, can, pauseNotice] = await Promise.all([
+		read(path, {}, signal),
+		loadCapabilities([path, statusPath, `${statusPath}/set`, `${statusPath}/remove`]),
+		loadPauseNotice(),
+	]);
+	const header = { title: name, crumbs: [[DESTINATIONS, DESTINATIONS], [`${type}/`], [name, path]] };
+	if (!settings) return () => Page(header, Empty({ icon: "search", title: "This destination does not exist" }));
+	const isPurging = Boolean(settings.purge_initiated_at);
+	const may = {
+		add: !isPurging && can(`${statusPath}/set`, "update"),
+		remove: !isPurging && can(`${statusPath}/remove`, "update"),
+		edit: !isPurging && can(path, "update"),
+	};
+	async function refresh() {
+		if (can(statusPath, "read")) state.secrets = await listSecrets(destination, signal);
+	}
+	const state = { name, path, may, signal, refresh, secrets: null, filter: "", isRetrying: false };
+	await refresh();
+	// After a failure the last status stays, and the next poll tries again.
+	const isUnsettled = () => state.secrets?.some((row) => getState(row) !== "Synced");
+	page.every(POLL_INTERVAL_MS, () => isUnsettled() && refresh().catch(() => {}));
+	const actions = [
+		can(path, "delete") && Button({ kind: "danger", icon: "trash", onclick: () => deleteDestination(state) }, "Delete"),
+		may.add && Button({ kind: "primary", icon: "plus", onclick: () => addSecret(state) }, "Sync a secret"),
+	];
+	const requests = () => [
+		{ label: "Read the status of its secrets", method: "GET", path: statusPath },
+		{ label: "Read its settings", method: "GET", path },
+	];
+	const badge = isPurging ? Badge("danger", "Being deleted") : Badge("", STORES[type]);
+	return () =>
+		Page(
+			{ ...header, badge, actions, requests },
+			pauseNotice,
+			state.secrets && Secrets(state),
+			Settings(state, settings),
+		);
+}

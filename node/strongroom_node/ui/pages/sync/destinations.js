@@ -1,0 +1,72 @@
+// The sync destinations, each with the number of its secrets by status.
+
+import { loadCapabilities } from "../../api.js";
+import { Badge, Button, Icon } from "../../components/basics.js";
+import { openDialog } from "../../components/dialog.js";
+import { Empty, Page } from "../../components/page.js";
+import { Table } from "../../components/table.js";
+import { h, redraw } from "../../render.js";
+import { link } from "../../router.js";
+import { loadPauseNotice } from "./pause.js";
+import { Counts, DESTINATIONS, formatDestinationPath, listDestinations, listSecrets, STORES } from "./stores.js";
+
+const Muted = (text) => h("span", { class: "muted" }, text);
+
+function chooseStore(types) {
+	const Card = (type) =>
+		h(
+			"a",
+			{ class: "card", href: link(formatDestinationPath({ type, name: "{name}" })) },
+			Icon("cloud"),
+			h("div", null, STORES[type]),
+			Icon("next"),
+		);
+	return openDialog("Add a destination", () => h("div", { class: "cards" }, types.map(Card)));
+}
+
+// One at a time, because each response can have 20,000 secrets.
+async function loadCounts(destinations, counts, signal) {
+	for (const destination of destinations) {
+		const secrets = await listSecrets(destination, signal).catch(() => null);
+		if (signal.aborted) return;
+		counts.set(destination, !secrets ? Badge("", "Unknown") : secrets.length ? Counts(secrets) : Muted("None yet"));
+		redraw();
+	}
+}
+
+/** @param {any} page */
+export async function openDestinations({ signal }) {
+	const [destinations, pauseNotice] = await Promise.all([listDestinations(), loadPauseNotice()]);
+	const formatStatusPath = (destination) => `${formatDestinationPath(destination)}/associations`;
+	const formatNewPath = (type) => formatDestinationPath({ type, name: "new" });
+	const can = await loadCapabilities([
+		...destinations.map(formatStatusPath),
+		...Object.keys(STORES).map(formatNewPath),
+	]);
+	const readable = destinations.filter((destination) => can(formatStatusPath(destination), "read"));
+	const counts = new Map(readable.map((destination) => [destination, Muted("Loading…")]));
+	loadCounts(readable, counts, signal);
+	const columns = [
+		{ title: "Destination", cell: (row) => h("a", { href: link(formatDestinationPath(row)) }, row.name) },
+		{ title: "Store", cell: (row) => STORES[row.type] },
+		{ title: "Secrets", cell: (row) => counts.get(row) ?? "–" },
+	];
+	const types = Object.keys(STORES).filter((type) => can(formatNewPath(type), "create"));
+	const header = {
+		title: "Sync",
+		summary: "Keep copies of secrets in AWS Secrets Manager, Azure Key Vault or Google Secret Manager.",
+		actions:
+			types.length > 0 &&
+			Button({ kind: "primary", icon: "plus", onclick: () => chooseStore(types) }, "Add a destination"),
+		requests: () => [{ label: "List the destinations", method: "LIST", path: DESTINATIONS }],
+	};
+	const text = "Add a destination, then choose the secrets to send there.";
+	return () =>
+		Page(
+			header,
+			pauseNotice,
+			destinations.length
+				? Table({ label: "Destinations", columns, rows: destinations, key: formatDestinationPath })
+				: Empty({ icon: "cloud", title: "No destinations", text }),
+		);
+}

@@ -1,0 +1,61 @@
+// The external secret stores, and the status of a secret in one.
+
+import { list, read } from "../../api.js";
+import { Badge } from "../../components/basics.js";
+import { h } from "../../render.js";
+
+/** @typedef {{type: string, name: string}} Destination */
+
+export const DESTINATIONS = "sys/sync/destinations/";
+export const STORES = {
+	"aws-sm": "AWS Secrets Manager",
+	"azure-kv": "Azure Key Vault",
+	"gcp-sm": "Google Secret Manager",
+};
+export const TONES = { Failed: "danger", Pending: "info", Synced: "ok", "Not synced": "" };
+const STATES = { SYNCED: "Synced", PENDING: "Pending", UNSYNCED: "Not synced" };
+
+/** @param {{sync_status: string}} association */
+export const getState = (association) => STATES[association.sync_status] ?? "Failed";
+
+/** @param {{sync_status: string, error?: string}} association */
+export const Status = (association) => [
+	Badge(TONES[getState(association)], getState(association)),
+	association.error && h("p", { class: "help" }, association.error),
+];
+
+/** @param {Destination} destination */
+export const formatDestinationPath = ({ type, name }) => `${DESTINATIONS}${type}/${name}`;
+
+/** @returns {Promise<Destination[]>} */
+export async function listDestinations() {
+	const { key_info: names } = await list(DESTINATIONS);
+	return Object.keys(names).flatMap((type) => names[type].map((name) => ({ type: type.replace(/\/$/, ""), name })));
+}
+
+/**
+ * Return the secrets of a destination, failed ones first. A secret whose keys are synced separately has several `copies`.
+ * @param {Destination} destination
+ * @param {AbortSignal} signal
+ */
+export async function listSecrets(destination, signal) {
+	const data = await read(`${formatDestinationPath(destination)}/associations`, {}, signal);
+	const byPath = Map.groupBy(Object.values(data?.associated_secrets ?? {}), (row) => `${row.mount}/${row.secret_name}`);
+	const rank = (row) => Object.keys(TONES).indexOf(getState(row));
+	return [...byPath]
+		.map(([path, rows]) => ({ ...rows[0], path, copies: rows.map((row) => row.external_name).filter(Boolean) }))
+		.sort((a, b) => rank(a) - rank(b));
+}
+
+/**
+ * Draw the number of secrets in each state.
+ * @param {{sync_status: string}[]} secrets
+ */
+export const Counts = (secrets) =>
+	h(
+		"span",
+		{ class: "row" },
+		[...Map.groupBy(secrets, getState)].map(([state, { length }]) =>
+			Badge(TONES[state], `${length.toLocaleString("en")} ${state.toLowerCase()}`),
+		),
+	);
