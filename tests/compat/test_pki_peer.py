@@ -1,6 +1,6 @@
 """Compare PKI role rules with OpenBao's: both servers issue a random request, or reject it with the same message.
 
-The deliberate differences (`docs/compatibility.md`, "Certificates") are omitted. STRONGROOM_PKI_SEED sets the seed.
+The deliberate differences (`docs/reference/engines/pki.md`) are omitted. STRONGROOM_PKI_SEED sets the seed.
 """
 
 import json

@@ -1,6 +1,6 @@
 """Send the same random requests to Vault and to this engine, and compare the certificates byte for byte.
 
-The generators leave out what `docs/compatibility.md` lists under "Certificates". Another seed: STRONGROOM_PKI_SEED.
+The generators leave out the differences in `docs/reference/engines/pki.md`. Another seed: STRONGROOM_PKI_SEED.
 """
 
 import json

@@ -19,7 +19,7 @@ PROJECT = Path(__file__).resolve().parents[3]
 TIMEOUT_SECONDS = 240
 """Reached only if a wait loop of the page never ends."""
 SEPARATOR = "=== end of step ==="
-PORT = re.compile(r"\b(82[0-3][01]|5432)\b")
+PORT = re.compile(r"\b(82[0-3][01]|8250|5432)\b")
 
 
 @dataclass(frozen=True, slots=True)
