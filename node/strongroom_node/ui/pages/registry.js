@@ -137,7 +137,7 @@ export const PAGES = [
 		endpoint: "sys/storage/raft/snapshot",
 		menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
 		needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"],
-		load: () => import("./backups.js"),
+		load: () => import("./backups/index.js"),
 	},
 	{
 		id: "usage",

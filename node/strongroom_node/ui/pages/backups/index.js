@@ -1,13 +1,13 @@
 // The schedules of automatic snapshots with their latest results, and the latest failover drill.
 
-import { list, loadCapabilities, read } from "../api.js";
-import { hasEndpoint } from "../catalog.js";
-import { Badge, Notice } from "../components/basics.js";
-import { CodeBlock, Empty, Page, Section, Time } from "../components/page.js";
-import { Properties } from "../components/table.js";
-import { formatLabel, formatSpan } from "../format.js";
-import { h } from "../render.js";
-import { isClustered } from "./cluster/monitor.js";
+import { list, loadCapabilities, read } from "../../api.js";
+import { hasEndpoint } from "../../catalog.js";
+import { Badge, Notice } from "../../components/basics.js";
+import { CodeBlock, Empty, Page, Section, Time } from "../../components/page.js";
+import { Properties } from "../../components/table.js";
+import { formatLabel, formatSpan } from "../../format.js";
+import { h } from "../../render.js";
+import { isClustered } from "../cluster/monitor.js";
 
 const CONFIG = "sys/storage/raft/snapshot-auto/config/";
 const STATUS = "sys/storage/raft/snapshot-auto/status/";
