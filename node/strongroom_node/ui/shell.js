@@ -112,7 +112,7 @@ const HoldNotice = () =>
 	);
 
 async function openSealed(signal) {
-	const view = (await import("./pages/unseal.js")).default(createContext(signal));
+	const view = (await import("./pages/setup/unseal.js")).default(createContext(signal));
 	return () => [view(), StatusRegion(), DialogLayer()];
 }
 

@@ -1,11 +1,11 @@
 // The page of a sealed node. Key holders enter their shares in their own browsers, and all of them see the progress.
 
-import { write } from "../api.js";
-import { Button, Field, focus, Notice, Standalone } from "../components/basics.js";
-import { CodeBlock } from "../components/page.js";
-import { pluralize } from "../format.js";
-import { h } from "../render.js";
-import { refreshSeal, session } from "../session.js";
+import { write } from "../../api.js";
+import { Button, Field, focus, Notice, Standalone } from "../../components/basics.js";
+import { CodeBlock } from "../../components/page.js";
+import { pluralize } from "../../format.js";
+import { h } from "../../render.js";
+import { refreshSeal, session } from "../../session.js";
 
 const POLL_INTERVAL_MS = 1000;
 const RESTARTED = "The progress was reset, or one of the shares was wrong. All shares must be entered again.";
