@@ -62,6 +62,7 @@ export function formatURL({ method, path, query }) {
 /**
  * Send `{method, path, query, body, signal, namespace, wrapTTL, isExact}` and return the response body: `{}` if it is empty,
  * and null if a read or list finds nothing. A response with a user's data needs `isExact` (see `parseJSON`). Throws APIError.
+ * `body` may be a file, and with `isBinary` the response is `{data: {file}}`; both may need a longer `timeoutMs`.
  *
  * If a control group holds the request, the user can wait for its approval (see approval_wait.js). With `isPreview`, which
  * marks a request that the user did not choose to send, it throws ApprovalError at once.
@@ -70,8 +71,9 @@ export async function send(request) {
 	const namespace = request.namespace ?? currentNamespace();
 	const waitForApproval = !request.isPreview && approvalHandler?.(request);
 	async function submit(options) {
-		const { response, text } = await transmit({ ...request, namespace, ...options });
-		return { body: decodeResponse(request, response, text), isHeld: response.headers.has(APPROVAL_HEADER) };
+		const { response, text, file } = await transmit({ ...request, namespace, ...options });
+		const body = file ? { data: { file } } : decodeResponse(request, response, text);
+		return { body, isHeld: response.headers.has(APPROVAL_HEADER) };
 	}
 	async function hold(reason) {
 		// Without its response, the request could not be withdrawn.
@@ -102,6 +104,7 @@ function describeHeld(request, namespace, { wrap_info: { accessor, token: wrappi
 	};
 }
 
+const isJSON = (response) => response.headers.get("Content-Type")?.includes("json");
 const isReadRequest = ({ method }) => method === "GET" || method === "LIST";
 
 async function transmit(request) {
@@ -109,6 +112,7 @@ async function transmit(request) {
 	// The browser would resolve these segments, and send the request to another path.
 	if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new APIError(400, "A path cannot have . or .. as a segment.", request);
 	const isRead = isReadRequest(request);
+	const isUpload = body instanceof Blob;
 	const headers = {
 		"X-Vault-Request": "true",
 		"X-Vault-Token": request.token ?? token,
@@ -116,17 +120,18 @@ async function transmit(request) {
 		[APPROVAL_HEADER]: request.approval,
 		"X-Strongroom-Reason": request.reason && encodeURIComponent(request.reason.toWellFormed()),
 		"X-Vault-Wrap-TTL": request.wrapTTL,
-		"Content-Type": body && "application/json",
+		"Content-Type": body && (isUpload ? "application/octet-stream" : "application/json"),
 		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
 	};
 	try {
 		const response = await fetch(formatURL(request), {
 			method: isRead ? "GET" : method,
 			headers: Object.entries(headers).filter(([, value]) => value),
-			body: body && JSON.stringify(body),
+			body: isUpload ? body : body && JSON.stringify(body),
 			keepalive: request.keepalive,
-			signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), signal].filter(Boolean)),
+			signal: AbortSignal.any([AbortSignal.timeout(request.timeoutMs ?? TIMEOUT_MS), signal].filter(Boolean)),
 		});
+		if (request.isBinary && response.ok && !isJSON(response)) return { response, file: await response.blob() };
 		return { response, text: await response.text() };
 	} catch (error) {
 		if (signal?.aborted) throw error;
@@ -137,8 +142,7 @@ async function transmit(request) {
 
 function decodeResponse(request, response, text) {
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
-	const isJSON = response.headers.get("Content-Type")?.includes("json");
-	const body = text && isJSON ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
+	const body = text && isJSON(response) ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	if (status < 300) return body;
 	// The 404 for a deleted version of a secret still describes that version.
 	if (status === 404 && isReadRequest(request) && body.errors?.[0] !== "namespace not found")

@@ -1,0 +1,53 @@
+// Evaluate the measurements of a drill, by the rules of `operator drill`. This module does no I/O.
+
+import { pluralize } from "../../format.js";
+
+/** @typedef {{time: number, isFailed: boolean}} Sample A finished request. */
+/** @typedef {{startTime: number, endTime: number, reads: Sample[], writes: Sample[], acknowledged: any[], staleReads: number, lost: number, unverified: number}} Measurements */
+
+export const GAP_SECONDS_MAX = 5;
+
+/** Return the longest time without a success in seconds, including the start and the end. */
+export function findLongestGap(/** @type {Sample[]} */ samples, { startTime, endTime }) {
+	const successes = samples.filter(({ time, isFailed }) => !isFailed && time <= endTime).map(({ time }) => time);
+	const times = [startTime, ...successes, endTime];
+	return Math.max(...times.slice(1).map((time, index) => time - times[index])) / 1000;
+}
+
+/** Return why the drill failed; nothing if it passed. `drill` is the server's description. */
+export function listProblems(drill, /** @type {Measurements} */ load) {
+	const gaps = Object.entries({ Reads: load.reads, Writes: load.writes }).map(([name, samples]) => {
+		const gap = findLongestGap(samples, load);
+		return gap > GAP_SECONDS_MAX && `${name} stopped for ${gap.toFixed(1)} s, longer than ${GAP_SECONDS_MAX} s.`;
+	});
+	return [
+		drill.state === "aborted" && `The drill was aborted: ${drill.abort_reason}.`,
+		drill.state === "running" && `The node ${drill.node} did not report back after the fault. Check its log.`,
+		load.lost && `${pluralize(load.lost, "acknowledged write is", "acknowledged writes are")} missing.`,
+		load.unverified && `${pluralize(load.unverified, "acknowledged write")} could not be read back.`,
+		load.staleReads && `${pluralize(load.staleReads, "read")} returned stale data.`,
+		!load.acknowledged.length && "No write was acknowledged.",
+		...gaps,
+	].filter(Boolean);
+}
+
+/** Count the finished requests in each whole second, for `TimeChart`. */
+export function buildTimeline(/** @type {Measurements} */ { startTime, endTime, reads, writes }) {
+	const times = Array.from(
+		{ length: Math.floor((endTime - startTime) / 1000) },
+		(_, index) => startTime + 1000 * index,
+	);
+	const count = (samples, hasFailed) =>
+		times.map(
+			(start) =>
+				samples.filter(({ time, isFailed }) => isFailed === hasFailed && time >= start && time < start + 1000).length,
+		);
+	return {
+		times,
+		series: [
+			{ name: "Reads", values: count(reads, false) },
+			{ name: "Writes", values: count(writes, false), tone: "ok" },
+			{ name: "Failed", values: count([...reads, ...writes], true), tone: "danger" },
+		],
+	};
+}

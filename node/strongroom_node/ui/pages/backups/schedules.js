@@ -1,0 +1,150 @@
+// The schedules of automatic snapshots: their latest results, and the form that adds or changes one.
+
+import { remove, write } from "../../api.js";
+import { Badge, Button } from "../../components/basics.js";
+import { confirmAction, openDialog } from "../../components/dialog.js";
+import { createDuration } from "../../components/duration.js";
+import { JobForm, TextField } from "../../components/job_form.js";
+import { Empty, Section, Time } from "../../components/page.js";
+import { announce } from "../../components/status.js";
+import { Table } from "../../components/table.js";
+import { formatSpan, pluralize } from "../../format.js";
+import { h } from "../../render.js";
+
+export const CONFIG = "sys/storage/raft/snapshot-auto/config/";
+export const STATUS = "sys/storage/raft/snapshot-auto/status/";
+/** Stands for any name when the capabilities are looked up. */
+export const NEW_SCHEDULE = `${CONFIG}daily`;
+const DEFAULTS = { interval: 86_400, retain: 7, path_prefix: "", local_max_space: 10e9 };
+
+/** Return whether a schedule's first snapshot, its next one or a verification is in progress. */
+export const isPending = ({ status }) =>
+	Boolean(status && (status.snapshot_start || (!status.consecutive_errors && !status.verified_result)));
+
+/** Format bytes exactly, in a form that the server accepts. */
+function formatSize(bytes) {
+	const units = { GB: 1e9, GiB: 2 ** 30, MB: 1e6, MiB: 2 ** 20 };
+	const unit = Object.keys(units).find((name) => bytes % units[name] === 0);
+	return unit ? `${bytes / units[unit]}${unit}` : String(bytes);
+}
+
+function Result({ status }) {
+	if (!status) return h("span", { class: "muted" }, "Your token may not read the status.");
+	const Problem = (tone, title, reason) => [Badge(tone, title), h("p", { class: "help" }, reason)];
+	if (status.consecutive_errors) return Problem("danger", "Failed", status.last_snapshot_error);
+	if (status.snapshot_start || !status.last_snapshot_end) return Badge("info", "Saving");
+	if (!status.verified_result) return Badge("info", "Verifying");
+	if (status.verified_result === "good") return Badge("ok", "Verified");
+	if (status.verified_result === "bad") return Problem("danger", "Cannot be restored", status.verified_error);
+	return Problem("warning", "Not verified", status.verified_error);
+}
+
+function editSchedule(state, schedule) {
+	const config = schedule?.config ?? DEFAULTS;
+	const form = {
+		name: schedule?.name ?? (state.schedules.length ? "" : "daily"),
+		retain: String(config.retain),
+		directory: config.path_prefix,
+		space: formatSize(config.local_max_space),
+	};
+	const interval = createDuration({ id: "interval", label: "Interval", value: config.interval, required: true });
+	async function submit(close) {
+		const name = form.name.trim();
+		if (!schedule && state.schedules.some((other) => other.name === name))
+			throw new Error(`A schedule named ${name} already exists.`);
+		await write(CONFIG + name, {
+			interval: interval.value,
+			retain: Number(form.retain),
+			storage_type: "local",
+			path_prefix: form.directory.trim() || (schedule ? "" : name),
+			local_max_space: form.space.trim(),
+		});
+		await state.refresh();
+		close();
+		announce(schedule ? `Saved the schedule ${name}.` : `Added the schedule ${name}. Its first snapshot starts now.`);
+	}
+	const describeRetention = () =>
+		schedule && Number(form.retain) < config.retain
+			? `The next snapshot deletes up to ${pluralize(config.retain - Number(form.retain), "more file")} than before.`
+			: "Older ones are deleted.";
+	openDialog(schedule ? `Edit the schedule ${schedule.name}` : "Add a schedule", (close) =>
+		JobForm(
+			{ state: form, action: "Save schedule", submit: () => submit(close) },
+			!schedule && TextField(form, "name", "Name", { required: true }),
+			interval.view(),
+			TextField(form, "retain", "Snapshots to retain", {
+				type: "number",
+				min: 1,
+				required: true,
+				help: describeRetention(),
+			}),
+			TextField(form, "space", "Space limit", { required: true, help: "For all files of this schedule together." }),
+			TextField(form, "directory", "Directory", {
+				placeholder: schedule ? "" : form.name,
+				help: "Below snapshots/ in the active node's storage directory, or one of its snapshot_dirs.",
+			}),
+		),
+	);
+}
+
+const deleteSchedule = (state, { name }) =>
+	confirmAction({
+		title: `Delete the schedule ${name}?`,
+		text: "It saves no further snapshots. Its files stay on the nodes.",
+		action: "Delete",
+		run: () => remove(CONFIG + name).then(state.refresh),
+	});
+
+function Actions(state, schedule) {
+	const Action = (capability, icon, verb, run) =>
+		state.can(CONFIG + schedule.name, capability, "sudo") &&
+		Button({ kind: "quiet", icon, label: `${verb} ${schedule.name}`, onclick: () => run(state, schedule) });
+	return h(
+		"div",
+		{ class: "actions backups-actions" },
+		schedule.config && Action("update", "edit", "Edit", editSchedule),
+		Action("delete", "trash", "Delete", deleteSchedule),
+	);
+}
+
+export const AddButton = (state) =>
+	state.can(NEW_SCHEDULE, "update", "sudo") &&
+	Button({ kind: "primary", icon: "plus", onclick: () => editSchedule(state) }, "Add a schedule");
+
+const Name = ({ name, config }) => [
+	h("strong", null, name),
+	config &&
+		h("p", { class: "help" }, `Every ${formatSpan(config.interval).replace(/^1 /, "")}, retaining ${config.retain}`),
+];
+
+const Latest = ({ status }) =>
+	status?.last_snapshot_end
+		? [Time(status.last_snapshot_end), h("p", { class: "help" }, status.last_snapshot_url.replace("file://", ""))]
+		: "–";
+
+export function Schedules(state) {
+	if (!state.schedules.length) {
+		const text = "A schedule saves snapshots on the active node, and verifies that each one can be restored.";
+		return Empty({ icon: "archive", title: "No snapshots are scheduled", text, action: AddButton(state) });
+	}
+	return Section(
+		{ title: "Schedules" },
+		Table({
+			label: "Schedules",
+			rows: state.schedules,
+			key: ({ name }) => name,
+			columns: [
+				{ title: "Schedule", class: "backups-name", cell: Name },
+				{ title: "Result", class: "backups-name", cell: Result },
+				{ title: "Last snapshot", cell: Latest },
+				{
+					title: "Next",
+					class: "backups-next",
+					cell: ({ status }) => (status?.next_snapshot_start ? Time(status.next_snapshot_start) : "–"),
+				},
+				{ title: "Actions", class: "end", cell: (schedule) => Actions(state, schedule) },
+			],
+		}),
+		h("p", { class: "help" }, "Each file is on the node that was active at the time. Copy the files off every node."),
+	);
+}

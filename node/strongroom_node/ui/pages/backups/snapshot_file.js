@@ -1,0 +1,120 @@
+// Download a snapshot, and verify or restore one from a file.
+
+import { send } from "../../api.js";
+import { Button, Notice } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
+import { download, FileButton } from "../../components/files.js";
+import { NodeLink } from "../../components/node_link.js";
+import { Section } from "../../components/page.js";
+import { announce, reportErrors } from "../../components/status.js";
+import { pluralize } from "../../format.js";
+import { h } from "../../render.js";
+import { currentRoute, reload } from "../../router.js";
+import { refreshSeal } from "../../session.js";
+
+export const SNAPSHOT = "sys/storage/raft/snapshot";
+export const VERIFY = `${SNAPSHOT}-verify`;
+export const FORCE = `${SNAPSHOT}-force`;
+const TRANSFER_TIMEOUT_MS = 3_600_000; // the server's limit for one verification
+const OTHER_KEYS = ["wrong_key", "key_required"];
+
+async function saveSnapshot(local, signal) {
+	local.isSaving = true;
+	try {
+		const request = { method: "GET", path: SNAPSHOT, isBinary: true, timeoutMs: TRANSFER_TIMEOUT_MS, signal };
+		const { data } = await send({ ...request, isPreview: true }); // an approval cannot return a file
+		download(`strongroom-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.snap`, data.file);
+	} catch (error) {
+		if (!signal.aborted) throw error;
+	} finally {
+		local.isSaving = false;
+	}
+}
+
+const upload = (path, file, signal) =>
+	send({ method: "POST", path, body: file, timeoutMs: TRANSFER_TIMEOUT_MS, signal });
+
+async function verifyFile(state, local, file, signal) {
+	const canVerify = state.can(VERIFY, "update");
+	const unverified = (error) => ({ result: "not_verified", error });
+	const chosen = (local.chosen = { file, verdict: canVerify ? null : unverified("your token may not verify it") });
+	if (!canVerify) return;
+	chosen.verdict = await upload(VERIFY, file, signal).then(
+		({ data }) => data,
+		(error) => unverified(error.message),
+	);
+}
+
+async function restoreFile(file, isForced) {
+	const isRestored = await confirmAction({
+		title: `Restore ${file.name}?`,
+		text: [
+			"This replaces all data of the cluster. Tokens that were revoked since the snapshot become valid again, ",
+			"and credentials that were issued since then are never revoked. Your own token may stop working.",
+			isForced && " All nodes then seal, and need the keys of the snapshot.",
+		],
+		name: "restore",
+		action: "Restore",
+		run: () => upload(isForced ? FORCE : SNAPSHOT, file),
+	});
+	if (!isRestored) return;
+	announce(`Restored ${file.name}.`);
+	await refreshSeal();
+	reload();
+}
+
+function Verdict({ file, verdict }) {
+	const name = h("strong", null, file.name);
+	if (!verdict) return Notice("info", "Verifying ", name, "…");
+	if (verdict.result === "bad") return Notice("danger", name, ` did not pass: ${verdict.error}`);
+	if (verdict.result !== "good") return Notice("warning", name, ` was not verified: ${verdict.error}`);
+	const contents = `${pluralize(verdict.mounts, "mount")} and ${pluralize(verdict.secrets, "secret")}`;
+	return Notice(
+		"ok",
+		name,
+		` can be restored. It has ${contents}, and all ${pluralize(verdict.records, "record")} decrypt.`,
+	);
+}
+
+function Restore({ can, leader }, { file, verdict }) {
+	const isForced = OTHER_KEYS.includes(verdict.reason);
+	if ((verdict.result === "bad" && !isForced) || !can(isForced ? FORCE : SNAPSHOT, "update")) return null;
+	// A standby redirects an upload, and the page may follow only to its own origin.
+	if (!leader.is_self && leader.leader_address !== location.origin) {
+		const address = NodeLink({ address: leader.leader_address, path: currentRoute().path });
+		return h("p", { class: "muted" }, "To restore it, open this page on the active node: ", address);
+	}
+	const onclick = reportErrors(() => restoreFile(file, isForced));
+	return h(
+		"div",
+		null,
+		Button({ kind: "danger", onclick }, isForced ? "Restore with its own keys" : "Restore this snapshot"),
+	);
+}
+
+/** Return the view of the section. `state` is the page's, and `signal` cancels a download or a verification. */
+export function createFileSection(state, signal) {
+	const local = { isSaving: false, chosen: null };
+	const onclick = reportErrors(() => saveSnapshot(local, signal));
+	const onfile = (_, file) => verifyFile(state, local, file, signal);
+	return () => {
+		const canSave = state.can(SNAPSHOT, "read");
+		const canUpload = state.can(VERIFY, "update") || state.can(SNAPSHOT, "update");
+		const actions = [
+			canSave && Button({ icon: "download", busy: local.isSaving, onclick }, "Download a snapshot"),
+			canUpload && FileButton({ isBinary: true, onfile }, "Verify or restore a file"),
+		];
+		return (
+			(canSave || canUpload) &&
+			Section(
+				{ title: "Snapshot files", actions },
+				h(
+					"p",
+					{ class: "muted" },
+					"Values in a snapshot are encrypted, but names are readable. Choosing a file only verifies it.",
+				),
+				local.chosen && [Verdict(local.chosen), local.chosen.verdict && Restore(state, local.chosen)],
+			)
+		);
+	};
+}

@@ -1,0 +1,77 @@
+"""Backups and drills. A drill changes the leader and a restore replaces all data, so they have a cluster of their own."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.ui_user import User
+from support.harness.clusters.cluster import running_cluster
+
+pytestmark = pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
+
+PAGE = "sys/storage/raft/snapshot-auto/"
+
+
+@pytest.fixture
+def cluster(browser, tmp_path):
+    with running_cluster(tmp_path, extra="ui = true\n") as started:
+        yield started
+
+
+def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_tab, cluster):
+    api = API(cluster.standbys()[0].address, cluster.token)
+    user = User(open_tab(api.address, bypass_csp=True), api)
+    user.tab.allow("status of 50")
+    user.tab.log_in(api.token)
+    with user.clicking_at_most(10):
+        user.click("Backups and drills")
+        user.click("Add a schedule")
+        user.click("Save schedule")
+        expect(user.page.get_by_role("row").filter(has_text="daily")).to_contain_text("Verified")
+        user.click("Run a drill")
+        user.click("Start the drill")
+        outcome = user.page.locator(".notice").filter(has_text=re.compile("^(Passed|Failed)"))
+        # A busy machine can cause a long gap, but never a lost write.
+        expect(outcome).to_have_text(
+            re.compile(r"^(Passed: all \d+ .*|Failed:( \w+ stopped for [^,]+, longer than 5 s\.)+)$")
+        )
+    assert api.read(f"{PAGE}status/daily")["verified_result"] == "good"
+    drill = api.read("sys/drill")["latest"]
+    assert (drill["state"], drill["mount"]) == ("completed", "")
+    user.tab.expect_text(f"{drill['successor']} took over from {drill['node']}")
+    user.page.get_by_text("Show as a table").click()
+    expect(user.page.get_by_role("table", name="Requests per second")).to_contain_text("Writes")
+    user.tab.check_accessibility()
+
+
+def test_schedule_is_edited_and_deleted_and_leaving_a_silence_removes_its_mount(open_tab, cluster):
+    api = API(cluster.standbys()[0].address, cluster.token)
+    schedule = {"interval": 5400, "retain": 3, "storage_type": "local", "path_prefix": "a", "local_max_space": 2**30}
+    api.write(f"{PAGE}config/often", **schedule)
+    user = User(open_tab(api.address, bypass_csp=True), api)
+    user.tab.allow("status of 50", "status of 404")
+    user.tab.log_in(api.token, PAGE)
+    user.click("Edit often")
+    user.type("Snapshots to retain", "2")
+    user.click("Save schedule")
+    user.tab.expect_status("Saved the schedule")
+    assert api.read(f"{PAGE}config/often") == {**schedule, "retain": 2, "file_prefix": "vault-snapshot"}
+    user.click("Delete often")
+    user.click("Delete")
+    user.tab.expect_text("No snapshots are scheduled")
+    user.click("Run a drill")
+    user.choose("Fault", "Silence, as of a frozen host")
+    user.type("Seconds of silence", "30")
+    user.tab.check_accessibility()
+    user.click("Start the drill")
+    expect(user.page.locator("[aria-current=step]")).to_contain_text("Fault")
+    user.click("Home")
+    user.click("Stop")
+
+    def is_removed():
+        status, response = api.send("GET", "sys/drill")
+        return status == 200 and not response["data"]["latest"]["mount"]
+
+    cluster.wait(is_removed, "the temporary mount is removed")
+    assert api.read("sys/drill")["latest"]["seconds"] == 30
