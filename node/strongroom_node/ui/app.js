@@ -1,6 +1,8 @@
 // The entry point: show the login, and load the rest of the UI only afterwards.
 
+import { events } from "./api.js";
 import { openLogin } from "./pages/login.js";
+import { needsSecondaryScreen } from "./pages/sites/role.js";
 import { mount, redraw } from "./render.js";
 import { formatRoute, setNamespace, translateVaultPath } from "./router.js";
 import { isSealed, session, sessionEvents, startSession } from "./session.js";
@@ -17,13 +19,18 @@ async function openScreen(signal) {
 	if (vaultPath === "share") return (await import("./pages/share/receive.js")).openReceive(signal);
 	if (provider && !isSealed())
 		return (await import("./pages/oidc.js")).openAuthorize(provider, decodeURI(issuerNamespace ?? ""), signal);
+	if (!isSealed() && (await needsSecondaryScreen()))
+		return (await import("./pages/sites/screen.js")).openSecondary(signal);
 	if (!session.token && !isSealed()) return openLogin();
 	return (await import("./shell.js")).openShell(signal);
 }
 
 async function switchScreen() {
+	if (session.isScreenPinned) return;
 	controller.abort();
 	const { signal } = (controller = new AbortController());
+	if (!session.token) view = () => null; // no page stays visible after a logout while the next screen loads
+	redraw();
 	const opened = await openScreen(signal);
 	if (!signal.aborted) view = opened;
 	redraw();
@@ -42,6 +49,9 @@ if (vaultPath?.endsWith("/oidc/callback")) {
 	}
 	if (issuerNamespace) setNamespace(decodeURI(issuerNamespace));
 	sessionEvents.addEventListener("change", switchScreen);
+	events.addEventListener("error", async (/** @type {CustomEvent} */ { detail: error }) => {
+		if (/DR secondary mode/.test(error.message) && (await needsSecondaryScreen())) switchScreen();
+	});
 	startSession().then(switchScreen);
 }
 mount(() => view(), document.getElementById("app"));

@@ -5,8 +5,11 @@ import { redraw } from "./render.js";
 import { currentNamespace, setNamespace } from "./router.js";
 import { preferences, tabState } from "./storage.js";
 
-/** `token` is the result of lookup-self, `seal` the node's seal status, and `notice` says why a session ended. */
-export const session = { token: null, expiresAt: 0, isOwned: false, seal: null, notice: "" };
+/**
+ * `token` is the result of lookup-self, `seal` the node's seal status, and `notice` says why a session ended.
+ * While `isScreenPinned`, a change does not replace the screen, which shows keys that exist nowhere else.
+ */
+export const session = { token: null, expiresAt: 0, isOwned: false, seal: null, notice: "", isScreenPinned: false };
 /** Emits `change` after a login, a logout, a seal and an unseal, and also `logout` when a session ends. */
 export const sessionEvents = new EventTarget();
 

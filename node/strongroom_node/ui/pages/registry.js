@@ -201,6 +201,14 @@ export const PAGES = [
 		needs: ["sys/sync/destinations/", "list"],
 		load: () => import("./sync/index.js"),
 	},
+	{
+		id: "sites",
+		path: "sys/replication/dr/status",
+		endpoint: "sys/replication/dr/lost",
+		menu: { group: "Administration", title: "Sites", icon: "cloud" },
+		needs: ["sys/replication/dr/lost", "read"],
+		load: () => import("./sites/index.js"),
+	},
 	// Pages with a path of their own go above this line.
 	{
 		id: "tools",

@@ -2,10 +2,12 @@
 
 import { write } from "../../api.js";
 import { Button, Field, focus, Notice, Standalone } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
 import { CodeBlock } from "../../components/page.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { refreshSeal, session } from "../../session.js";
+import { createInitialization } from "./initialize.js";
 
 const POLL_INTERVAL_MS = 1000;
 const RESTARTED = "The progress was reset, or one of the shares was wrong. All shares must be entered again.";
@@ -14,13 +16,18 @@ export default function openUnseal(page) {
 	const state = { share: "", error: "", message: null, isBusy: false, isOffline: false, refreshing: Promise.resolve() };
 	document.title = "Unseal · Strongroom";
 	page.every(POLL_INTERVAL_MS, () => refresh(state));
+	const initialization = createInitialization(page);
+	const isNew = ({ initialized, self_init, removed_from_cluster }) =>
+		!initialized && !self_init && !removed_from_cluster;
 	return () =>
-		Standalone(
-			session.seal.initialized ? "Unseal this node" : "This node is not initialized",
-			h("p", { class: "muted" }, h("code", null, location.host)),
-			state.isOffline && Notice("danger", "The node is unreachable. Retrying…"),
-			Content(state, session.seal),
-		);
+		initialization.isActive() || isNew(session.seal)
+			? initialization.view()
+			: Standalone(
+					session.seal.initialized ? "Unseal this node" : "This node is not initialized",
+					h("p", { class: "muted" }, h("code", null, location.host)),
+					state.isOffline && Notice("danger", "The node is unreachable. Retrying…"),
+					Content(state, session.seal),
+				);
 }
 
 // Requests run one after another, because a late response would look like a reset.
@@ -51,6 +58,14 @@ async function submit(state) {
 	state.isBusy = false;
 }
 
+const resetProgress = (state) =>
+	confirmAction({
+		title: "Start over?",
+		text: `This discards the ${pluralize(session.seal.progress, "share")} that this node has received from all key holders.`,
+		action: "Discard the shares",
+		run: () => write("sys/unseal", { reset: true }).then(() => refresh(state)),
+	});
+
 function Content(state, seal) {
 	if (seal.removed_from_cluster) {
 		return Notice(
@@ -59,14 +74,8 @@ function Content(state, seal) {
 		);
 	}
 	if (!seal.initialized) {
-		return [
-			h("p", null, "To start a new cluster, run:"),
-			CodeBlock("strongroom operator init", "command"),
-			Notice(
-				"warning",
-				"Do not initialize a node that should join an existing cluster. Its log says why it has not joined yet.",
-			),
-		];
+		const text = "Its configuration has initialize stanzas, so it will initialize itself or join its cluster.";
+		return Notice("info", text, " Its log and ", h("code", null, "strongroom status"), " say what it is waiting for.");
 	}
 	const outage = seal.seal_unavailable;
 	if (outage && !seal.migration) {
@@ -99,7 +108,8 @@ function Content(state, seal) {
 				oninput: (event) => (state.share = event.target.value),
 				help: "Each node counts its own shares, so do not use a load balancer's address.",
 			}),
-			Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Submit share"),
+			Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Enter share"),
+			seal.progress > 0 && Button({ onclick: () => resetProgress(state) }, "Start over"),
 		),
 		CodeBlock(
 			`strongroom operator unseal \\\n  -address=${location.origin}${seal.migration ? " -migrate" : ""}`,

@@ -1,0 +1,86 @@
+"""A new node, from its initialization to a restored snapshot."""
+
+from contextlib import ExitStack, closing
+
+import pytest
+from playwright.sync_api import expect
+from support.harness.clients.browser import API
+from support.harness.clusters.cluster import SHAMIR, STATIC_SEAL, Cluster
+from support.harness.clusters.ui_cluster import submit_share
+
+
+def download(tab, button):
+    with tab.page.expect_download() as started:
+        tab.click(button)
+    return started.value.path()
+
+
+@pytest.fixture
+def start_node(browser, open_tab, tmp_path):
+    """Start a node that is not initialized, and return a tab that shows it."""
+    with ExitStack() as stack:
+
+        def start(seal):
+            cluster = stack.enter_context(closing(Cluster(tmp_path, 1, seal, extra="ui = true\n")))
+            cluster.start(cluster["n0"])
+            tab = open_tab(cluster["n0"].address, bypass_csp=True)
+            stack.callback(tab.page.close)
+            tab.load()
+            return tab
+
+        yield start
+
+
+def test_downloaded_shares_unseal_a_new_node_after_a_reset(start_node):
+    tab = start_node(SHAMIR)
+    tab.fill("Key shares", "3")
+    tab.fill("Threshold", "2")
+    tab.click("Initialize")
+    shares = [download(tab, f"Download share {number}").read_text().strip() for number in (1, 2, 3)]
+    assert not any(share in tab.page.content() for share in shares)
+    tab.check_accessibility()
+    tab.click("Continue to unseal")
+    expect(tab.page.locator("dialog")).to_contain_text("You have not copied")
+    tab.click("Cancel")
+    token = download(tab, "Download root token").read_text().strip()
+    tab.click("Continue to unseal")
+    submit_share(tab, shares[0])
+    tab.click("Start over")
+    tab.click("Discard the shares")
+    tab.expect_text("0 of 2 shares")
+    submit_share(tab, shares[1])
+    tab.expect_text("1 of 2 shares")
+    submit_share(tab, shares[2])
+    tab.expect_text("This node is now unsealed")
+    assert API(tab.address, token).read("auth/token/lookup-self")["policies"] == ["root"]
+
+
+def test_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_restored(start_node):
+    tab = start_node(STATIC_SEAL)
+    tab.click("Initialize")
+    tab.expect_text("Save the keys")
+    assert not tab.page.evaluate("import('/ui/session.js').then((module) => module.refreshSeal())")["sealed"]
+    api = API(tab.address, download(tab, "Download root token").read_text().strip())
+    tab.click("Continue to log in")
+    tab.click("Continue")
+    expect(tab.page.get_by_label("Token")).to_be_visible()
+    api.write("sys/policies/acl/before", policy="# saved")
+    tab.log_in(api.token, "sys/storage/raft/snapshot-auto/")
+    snapshot = download(tab, "Download a snapshot").read_bytes()
+    api.write("sys/policies/acl/after", policy="# not saved")
+
+    def choose(name, content):
+        tab.page.locator("input[type=file]").set_input_files({"name": name, "mimeType": "", "buffer": content})
+
+    choose("<b>cut.snap", snapshot[:-100])
+    tab.expect_text("<b>cut.snap did not pass")
+    expect(tab.page.get_by_role("button", name="Restore this")).to_have_count(0)
+    choose("good.snap", snapshot)
+    tab.expect_text("good.snap can be restored")
+    tab.check_accessibility()
+    tab.click("Restore this snapshot")
+    tab.page.get_by_label("to confirm").fill("restore")
+    tab.click("Restore")
+    tab.expect_status("Restored good.snap")
+    assert api.read("sys/policies/acl/before")
+    assert api.read("sys/policies/acl/after") is None
