@@ -11,9 +11,9 @@ import { Sidebar } from "./components/sidebar.js";
 import { clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast } from "./components/status.js";
 import { TopBar } from "./components/topbar.js";
 import { ManualLink } from "./manual.js";
-import { findPage, listPermitted, PAGES } from "./pages/registry.js";
+import { findPage, listPermitted, PAGES, refreshPagesWithData } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
-import { currentNamespace, currentRoute } from "./router.js";
+import { currentNamespace, currentRoute, link } from "./router.js";
 import { isSealed, refreshSeal, session } from "./session.js";
 import { recordVisit } from "./shortlist.js";
 
@@ -106,8 +106,10 @@ const HoldNotice = () =>
 	Boolean(session.seal?.on_hold) &&
 	Notice(
 		"warning",
-		"This cluster is on hold after a takeover. It creates, revokes and rotates no credentials in external systems until an operator writes to ",
-		h("code", null, "sys/takeover/activate"),
+		"This cluster is on hold after a takeover. It creates, revokes and rotates no credentials in external systems until an operator ",
+		listPermitted().some(({ id }) => id === "takeover")
+			? h("a", { href: link("sys/takeover") }, "activates it")
+			: "activates it",
 		".",
 	);
 
@@ -170,6 +172,7 @@ async function loadPage(state, signal) {
 		await loadCatalog(PAGES.filter((page) => page.needs).map((page) => page.needs[0]));
 		state.namespace = namespace;
 		loadWidgets(state);
+		refreshPagesWithData().then(redraw);
 	} else if (!route.path || !findPage(route.path)) {
 		await refreshMounts();
 	}

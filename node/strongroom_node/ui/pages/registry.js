@@ -5,12 +5,15 @@
 //   endpoint   An OpenAPI path of `sys/`. Without it the page is hidden, as in a namespace or during an upgrade.
 //   when       A further condition, such as a mount of some type.
 //   menu       `{group, title, icon}` of the sidebar entry (see SECTIONS in sidebar.js), shown if the token has `needs`: `[path, ...capabilities]`.
+//   hasData    Resolves to whether the sidebar shows the entry. It runs once for each token and namespace, if the token has `needs`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
 //   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/samples/ui.py creates their data.
 
+import { read } from "../api.js";
 import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";
+import { session } from "../session.js";
 
 /** The paths of `sys/` that have generic pages. The others have a page of their own, or are no use in a browser. */
 export const SYSTEM_TOOLS =
@@ -209,6 +212,31 @@ export const PAGES = [
 		needs: ["sys/replication/dr/lost", "read"],
 		load: () => import("./sites/index.js"),
 	},
+	{
+		id: "plugins",
+		path: "sys/plugins/catalog",
+		endpoint: "sys/plugins/catalog",
+		menu: { group: "Administration", title: "Plugins", icon: "box" },
+		needs: ["sys/plugins/catalog", "read"],
+		load: () => import("./plugins/index.js"),
+	},
+	{
+		id: "webhooks",
+		path: "sys/events/webhooks/",
+		endpoint: "sys/events/webhooks/{name}",
+		menu: { group: "Administration", title: "Webhooks", icon: "link" },
+		needs: ["sys/events/webhooks/", "list", "sudo"],
+		load: () => import("./webhooks/index.js"),
+	},
+	{
+		id: "takeover",
+		path: "sys/takeover",
+		endpoint: "sys/takeover",
+		menu: { group: "Administration", title: "Takeover", icon: "swap" },
+		needs: ["sys/takeover", "read"],
+		hasData: async () => Boolean(session.seal?.on_hold || (await read("sys/takeover"))),
+		load: () => import("./takeover/index.js"),
+	},
 	// Pages with a path of their own go above this line.
 	{
 		id: "tools",
@@ -253,8 +281,19 @@ const exists = (page) => (!page.endpoint || hasEndpoint(page.endpoint)) && (page
 /** Return whether the server has the page's endpoint. */
 export const isAvailable = (id) => PAGES.some((page) => page.id === id && exists(page));
 
-/** Return the pages that exist and that the token may use. */
-export const listPermitted = () => PAGES.filter((page) => exists(page) && (!page.needs || catalog.can(...page.needs)));
+const isPermitted = (page) => exists(page) && (!page.needs || catalog.can(...page.needs));
+const pagesWithData = new Set();
+
+/** Return the pages that exist, that the token may use, and that have something to show. */
+export const listPermitted = () =>
+	PAGES.filter((page) => isPermitted(page) && (!page.hasData || pagesWithData.has(page)));
+
+/** Evaluate `hasData` of each page, after the catalog has been loaded. */
+export async function refreshPagesWithData() {
+	pagesWithData.clear();
+	for (const page of PAGES.filter((candidate) => candidate.hasData && isPermitted(candidate)))
+		if (await page.hasData().catch(() => false)) pagesWithData.add(page);
+}
 
 /** Return the tabs that other pages add to a secret. */
 export const listSecretTabs = (path) =>

@@ -8,6 +8,7 @@ import { Empty, Page, Section } from "../../components/page.js";
 import { Table } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { isClustered } from "../cluster/monitor.js";
 import { estimateLag } from "./lag.js";
 import { createActivation, followPrimary } from "./link.js";
 import { LossReport } from "./loss_report.js";
@@ -99,7 +100,7 @@ function NoSecondaries(state, addButton) {
 	const isPrimary = state.status.mode === "primary";
 	const other = isPrimary
 		? state.allows("primary/disable") && Button({ onclick: () => disable(state) }, "Disable replication")
-		: state.allows("secondary/enable") && Button({ onclick: followPrimary }, "Make this cluster a secondary");
+		: state.canFollow && state.allows("secondary/enable") && Button({ onclick: followPrimary }, "Make this cluster a secondary");
 	return Empty({
 		icon: "cloud",
 		title: isPrimary ? "This primary has no secondaries" : "This cluster has no second site",
@@ -115,6 +116,7 @@ export default async function openSites(page) {
 		history: [],
 		report: null,
 		error: null,
+		canFollow: await isClustered(), // a single node's storage cannot install a full copy
 		allows: (path) => can(DR + path, "update", "sudo"),
 		refresh: () => loadStatus(state, page.signal),
 	};

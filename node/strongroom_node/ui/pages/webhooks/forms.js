@@ -1,0 +1,105 @@
+// The forms of a webhook. Each resolves to `{name, secret}` after a change; only a new secret is ever returned.
+
+import { write } from "../../api.js";
+import { Field, Options } from "../../components/basics.js";
+import { openDialog } from "../../components/dialog.js";
+import { createDuration } from "../../components/duration.js";
+import { JobForm, TextField } from "../../components/job_form.js";
+import { h } from "../../render.js";
+
+export const WEBHOOKS = "sys/events/webhooks/";
+const DEFAULTS = { event_types: [], namespaces: [], filter: "", format: "standard", ca_cert: "" };
+const FORMATS = { standard: "Standard Webhooks, signed JSON", text: "Text, for Slack, Mattermost or Google Chat" };
+
+const splitList = (text) => text.split(/[\s,]+/).filter(Boolean);
+
+/** Edit `webhook`, or add one beside the `others`. */
+export function editWebhook(webhook, others = []) {
+	const config = webhook?.config ?? DEFAULTS;
+	const form = {
+		...config,
+		name: webhook?.name ?? "",
+		url: "",
+		event_types: config.event_types.join(", "),
+		namespaces: config.namespaces.join(", "),
+	};
+	async function submit(close) {
+		const name = form.name.trim();
+		if (others.some((other) => other.name === name)) throw new Error(`A webhook named ${name} already exists.`);
+		const { data } = await write(WEBHOOKS + name, {
+			...(form.url.trim() && { url: form.url.trim() }),
+			event_types: splitList(form.event_types),
+			namespaces: splitList(form.namespaces),
+			filter: form.filter.trim(),
+			format: form.format,
+			ca_cert: form.ca_cert.trim(),
+		});
+		// A chat system does not verify signatures, so its user need not save the secret.
+		close({ name, secret: form.format === "standard" ? data?.secret : null });
+	}
+	return openDialog(webhook ? `Edit the webhook ${webhook.name}` : "Add a webhook", (close) =>
+		JobForm(
+			{ state: form, action: "Save webhook", submit: () => submit(close) },
+			!webhook && TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
+			TextField(form, "url", "URL", {
+				type: "password",
+				required: !webhook,
+				placeholder: webhook ? "Unchanged" : "https://",
+				help: "It may contain a credential, so it cannot be read again.",
+			}),
+			TextField(form, "event_types", "Events", {
+				required: true,
+				placeholder: "control-group/*, kv-v2/*",
+				help: "Event types; * matches any characters. The receiver gets names, never values, whatever the policies say.",
+			}),
+			Field(
+				{
+					id: "format",
+					label: "Format",
+					tag: "select",
+					value: form.format,
+					onchange: ({ target }) => (form.format = target.value),
+				},
+				Options(Object.entries(FORMATS)),
+			),
+			h(
+				"details",
+				null,
+				h("summary", null, "Namespaces, filter and CAs"),
+				h(
+					"div",
+					{ class: "fields" },
+					TextField(form, "namespaces", "Namespaces", { help: "Besides root; * selects all." }),
+					TextField(form, "filter", "Filter", {
+						class: "mono",
+						help: "An expression, as for a subscription to events.",
+					}),
+					TextField(form, "ca_cert", "CA certificates", {
+						tag: "textarea",
+						class: "mono",
+						help: "In PEM. They replace the system's.",
+					}),
+				),
+			),
+		),
+	);
+}
+
+/** Generate a new signing secret. */
+export function rotateSecret(name) {
+	const form = {};
+	const overlap = createDuration({
+		id: "overlap",
+		label: "Overlap",
+		value: "24h",
+		required: true,
+		help: "For this long, the previous secret also signs, so that the receiver can switch. Enter 0 after a leak.",
+	});
+	async function submit(close) {
+		const { data } = await write(`${WEBHOOKS}${name}/rotate-secret`, { overlap: overlap.value });
+		close({ name, secret: data.secret });
+	}
+	return openDialog(`Rotate the secret of ${name}`, (close) =>
+		JobForm({ state: form, action: "Rotate", submit: () => submit(close) }, overlap.view()),
+	);
+}

@@ -1,0 +1,141 @@
+// The webhooks, with the state of their queues.
+
+import { list, loadCapabilities, read, remove, write } from "../../api.js";
+import { Badge, Button, Notice } from "../../components/basics.js";
+import { confirmAction } from "../../components/dialog.js";
+import { Empty, Page, Section, Time } from "../../components/page.js";
+import { SecretValue } from "../../components/secret_value.js";
+import { createShownOnce } from "../../components/shown_once.js";
+import { announce, reportErrors } from "../../components/status.js";
+import { Properties } from "../../components/table.js";
+import { pluralize } from "../../format.js";
+import { h } from "../../render.js";
+import { editWebhook, rotateSecret, WEBHOOKS } from "./forms.js";
+
+const NEW_WEBHOOK = `${WEBHOOKS}new`; // stands for any name when the capabilities are looked up
+const POLL_INTERVAL_MS = 10_000;
+const STATES = { ok: ["ok", "Healthy"], failing: ["danger", "Failing"], held: ["warning", "On hold"] };
+
+async function load(signal) {
+	const { keys } = await list(WEBHOOKS, {}, signal);
+	const paths = keys.flatMap((name) => ["", "/status", "/test", "/rotate-secret"].map((end) => WEBHOOKS + name + end));
+	const can = await loadCapabilities([NEW_WEBHOOK, ...paths]);
+	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal) : null);
+	const webhooks = await Promise.all(
+		keys.map(async (name) => ({
+			name,
+			config: await readIfAllowed(WEBHOOKS + name),
+			status: await readIfAllowed(`${WEBHOOKS}${name}/status`),
+		})),
+	);
+	return { can, webhooks, error: null };
+}
+
+async function sendTest(name) {
+	announce(`Sending a test event to ${name}…`, "info");
+	const { data } = await write(`${WEBHOOKS}${name}/test`);
+	if (!data.delivered) throw new Error(`${name} did not accept the test event: ${data.error}`);
+	announce(`${name} accepted the test event, with status ${data.status_code}.`);
+}
+
+const deleteWebhook = (state, { name, status }) =>
+	confirmAction({
+		title: `Delete the webhook ${name}?`,
+		text: `Its URL, its secret and ${status ? pluralize(status.queued, "queued event") : "its queue"} are deleted.`,
+		name,
+		action: "Delete",
+		run: () => remove(WEBHOOKS + name).then(state.refresh),
+	});
+
+/** Open a form that may return a new signing secret, and show that. */
+async function showSecretOf(state, openForm) {
+	if (!(await state.once.confirmDiscard())) return;
+	const result = await openForm();
+	if (!result) return;
+	state.secret = result.secret ? result : null;
+	state.once.hold("signing secret", result.secret);
+	await state.refresh();
+}
+
+function Actions(state, webhook) {
+	const { name, config, status } = webhook;
+	const allows = (end, capability = "update") => state.can(WEBHOOKS + name + end, capability, "sudo");
+	const Quiet = (icon, label, onclick) => Button({ kind: "quiet", icon, label, onclick });
+	return [
+		allows("/test") &&
+			status?.state !== "held" &&
+			Button({ onclick: reportErrors(() => sendTest(name)) }, "Send a test"),
+		config && allows("") && Quiet("edit", `Edit ${name}`, () => showSecretOf(state, () => editWebhook(webhook))),
+		allows("/rotate-secret") &&
+			Quiet("key", `Rotate the secret of ${name}`, () => showSecretOf(state, () => rotateSecret(name))),
+		allows("", "delete") && Quiet("trash", `Delete ${name}`, () => deleteWebhook(state, webhook)),
+	];
+}
+
+const Chips = (values) =>
+	h(
+		"div",
+		{ class: "row" },
+		values.map((value) => h("code", { class: "chip" }, value)),
+	);
+
+function Webhook(state, webhook) {
+	const { name, config, status } = webhook;
+	const [tone, title] = STATES[status?.state] ?? [];
+	const secret = state.secret?.name === name && state.secret.secret;
+	return Section(
+		{ title: [name, " ", title && Badge(tone, title)], actions: Actions(state, webhook) },
+		secret && state.once.view(),
+		status?.state === "failing" && Notice("danger", `${status.last_error}\nThe events stay queued, and are retried.`),
+		Properties([
+			secret && ["Signing secret", SecretValue("signing secret", secret)],
+			config && ["Events", Chips(config.event_types)],
+			config?.namespaces.length > 0 && ["Namespaces besides root", Chips(config.namespaces)],
+			config?.filter && ["Filter", h("code", null, config.filter)],
+			status && [
+				"Deliveries",
+				[
+					`${status.delivered.toLocaleString("en")} delivered, ${status.queued.toLocaleString("en")} queued`,
+					status.last_success_time &&
+						h("span", { class: "muted" }, " (the last one ", Time(status.last_success_time), ")"),
+				],
+			],
+			status?.dropped + status?.gaps > 0 && [
+				"Lost",
+				Badge("warning", `${pluralize(status.dropped, "event")} dropped, ${pluralize(status.gaps, "gap")}`),
+			],
+		]),
+	);
+}
+
+export default async function openWebhooks(page) {
+	const state = {
+		...(await load(page.signal)),
+		once: createShownOnce(page),
+		secret: null,
+		refresh: async () => Object.assign(state, await load(page.signal).catch((error) => ({ error }))),
+	};
+	page.every(POLL_INTERVAL_MS, state.refresh);
+	const onclick = () => showSecretOf(state, () => editWebhook(null, state.webhooks));
+	const requests = () => [
+		...state.webhooks.map(({ name }) => ({
+			label: `Status of ${name}`,
+			method: "GET",
+			path: `${WEBHOOKS}${name}/status`,
+			sudo: true,
+		})),
+		{ label: "List the webhooks", method: "LIST", path: WEBHOOKS, sudo: true },
+	];
+	return () => {
+		const addButton =
+			state.can(NEW_WEBHOOK, "update", "sudo") && Button({ kind: "primary", icon: "plus", onclick }, "Add a webhook");
+		const text = "A webhook posts events to a URL, for example to tell approvers of a request in their chat.";
+		return Page(
+			{ title: "Webhooks", requests, actions: state.webhooks.length > 0 && addButton },
+			state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
+			state.webhooks.length
+				? state.webhooks.map((webhook) => Webhook(state, webhook))
+				: Empty({ icon: "link", title: "No webhooks", text, action: addButton }),
+		);
+	};
+}
