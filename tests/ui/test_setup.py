@@ -17,7 +17,7 @@ def download(tab, button):
 
 @pytest.fixture
 def start_node(browser, open_tab, tmp_path):
-    """Start a node that is not initialized, and return a tab that shows it."""
+    """Start a node that is not initialized, and return a tab that shows it, and its cluster."""
     with ExitStack() as stack:
 
         def start(seal):
@@ -26,13 +26,13 @@ def start_node(browser, open_tab, tmp_path):
             tab = open_tab(cluster["n0"].address, bypass_csp=True)
             stack.callback(tab.page.close)
             tab.load()
-            return tab
+            return tab, cluster
 
         yield start
 
 
 def test_downloaded_shares_unseal_a_new_node_after_a_reset(start_node):
-    tab = start_node(SHAMIR)
+    tab, cluster = start_node(SHAMIR)
     tab.fill("Key shares", "3")
     tab.fill("Threshold", "2")
     tab.click("Initialize")
@@ -52,15 +52,15 @@ def test_downloaded_shares_unseal_a_new_node_after_a_reset(start_node):
     tab.expect_text("1 of 2 shares")
     submit_share(tab, shares[2])
     tab.expect_text("This node is now unsealed")
-    assert API(tab.address, token).read("auth/token/lookup-self")["policies"] == ["root"]
+    assert API(cluster.leader().address, token).read("auth/token/lookup-self")["policies"] == ["root"]
 
 
 def test_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_restored(start_node):
-    tab = start_node(STATIC_SEAL)
+    tab, cluster = start_node(STATIC_SEAL)
     tab.click("Initialize")
     tab.expect_text("Save the keys")
     assert not tab.page.evaluate("import('/ui/session.js').then((module) => module.refreshSeal())")["sealed"]
-    api = API(tab.address, download(tab, "Download root token").read_text().strip())
+    api = API(cluster.leader().address, download(tab, "Download root token").read_text().strip())
     tab.click("Continue to log in")
     tab.click("Continue")
     expect(tab.page.get_by_label("Token")).to_be_visible()

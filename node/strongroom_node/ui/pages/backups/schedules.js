@@ -70,7 +70,8 @@ function editSchedule(state, schedule) {
 	openDialog(schedule ? `Edit the schedule ${schedule.name}` : "Add a schedule", (close) =>
 		JobForm(
 			{ state: form, action: "Save schedule", submit: () => submit(close) },
-			!schedule && TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
+			!schedule &&
+				TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
 			interval.view(),
 			TextField(form, "retain", "Snapshots to retain", {
 				type: "number",

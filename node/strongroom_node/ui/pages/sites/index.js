@@ -100,7 +100,9 @@ function NoSecondaries(state, addButton) {
 	const isPrimary = state.status.mode === "primary";
 	const other = isPrimary
 		? state.allows("primary/disable") && Button({ onclick: () => disable(state) }, "Disable replication")
-		: state.canFollow && state.allows("secondary/enable") && Button({ onclick: followPrimary }, "Make this cluster a secondary");
+		: state.canFollow &&
+			state.allows("secondary/enable") &&
+			Button({ onclick: followPrimary }, "Make this cluster a secondary");
 	return Empty({
 		icon: "cloud",
 		title: isPrimary ? "This primary has no secondaries" : "This cluster has no second site",

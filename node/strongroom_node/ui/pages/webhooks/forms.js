@@ -40,7 +40,8 @@ export function editWebhook(webhook, others = []) {
 	return openDialog(webhook ? `Edit the webhook ${webhook.name}` : "Add a webhook", (close) =>
 		JobForm(
 			{ state: form, action: "Save webhook", submit: () => submit(close) },
-			!webhook && TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
+			!webhook &&
+				TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
 			TextField(form, "url", "URL", {
 				type: "password",
 				required: !webhook,
