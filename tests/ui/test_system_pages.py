@@ -82,7 +82,7 @@ def test_takeover_page_is_offered_only_after_a_takeover_and_activates_after_conf
     tab.expect_text("and 5 more in the CSV file")
     tab.check_accessibility()
     with tab.page.expect_download() as download:
-        tab.click("Download CSV")
+        tab.click("Export CSV")
     lines = download.value.path().read_text().splitlines()
     assert len(lines) == 27
     assert lines[1].lstrip('"').startswith(f"'{HOSTILE_PATH}")

@@ -20,10 +20,14 @@ const BY_PAGE = {
 	leases: "operations/usage-tools#which-application-holds-these-leases",
 	"mount-settings": "operations/web-ui",
 	pki: "reference/engines/pki",
+	plugins: "reference/plugins",
 	policies: "policies",
 	search: "operations/secret-tools#find-a-secret",
 	share: "operations/web-ui",
+	sites: "operations/site-failover",
+	takeover: "reference/takeover",
 	tools: "reference/api/sys",
+	webhooks: "reference/webhooks",
 };
 
 /** By mount type, for the pages that several types share. Any other type is a plugin. */

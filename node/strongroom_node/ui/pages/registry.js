@@ -208,7 +208,7 @@ export const PAGES = [
 		id: "sites",
 		path: "sys/replication/dr/status",
 		endpoint: "sys/replication/dr/lost",
-		menu: { group: "Administration", title: "Sites", icon: "cloud" },
+		menu: { group: "Administration", title: "Sites", icon: "database" },
 		needs: ["sys/replication/dr/lost", "read"],
 		load: () => import("./sites/index.js"),
 	},

@@ -104,7 +104,7 @@ function NoSecondaries(state, addButton) {
 			state.allows("secondary/enable") &&
 			Button({ onclick: followPrimary }, "Make this cluster a secondary");
 	return Empty({
-		icon: "cloud",
+		icon: "database",
 		title: isPrimary ? "This primary has no secondaries" : "This cluster has no second site",
 		text: "A secondary is another cluster that has a copy of all data, and can take over when this site is lost.",
 		action: h("div", { class: "actions sites-centered" }, addButton, other),

@@ -36,7 +36,7 @@ export function LossReport(report) {
 	];
 	const onclick = () => downloadCSV("lost-writes.csv", rows);
 	return Section(
-		{ title: "Last promotion", actions: rows.length > 1 && Button({ icon: "download", onclick }, "Download CSV") },
+		{ title: "Last promotion", actions: rows.length > 1 && Button({ icon: "download", onclick }, "Export CSV") },
 		Summary(report),
 		changes.length > 0 &&
 			Table({

@@ -80,7 +80,7 @@ function Findings(title, entries, name, empty) {
 			),
 		);
 	return Section(
-		{ title, actions: entries.length > 0 && Button({ icon: "download", onclick }, "Download CSV") },
+		{ title, actions: entries.length > 0 && Button({ icon: "download", onclick }, "Export CSV") },
 		entries.length
 			? h("ul", { class: "takeover-findings" }, groups.slice(0, REASONS_MAX).map(Group))
 			: h("p", { class: "muted" }, empty),
