@@ -20,6 +20,8 @@ PROJECT = DOCS.parent
 SITE = PROJECT / "build" / "site"
 THEME = Path(__file__).parent / "theme"
 UNSEARCHED = "---\nsearch:\n  exclude: true\n---\n\n"
+FIELD_TABLE = re.compile(r"<table>(?=\s*<thead>\s*<tr>\s*<th>[\w ]+</th>\s*<th>Type</th>\s*<th>Meaning</th>\s*</tr>)")
+"""The generated tables of settings and fields, which manual.css lays out differently on a phone."""
 COMPRESSED_BYTES_MIN = 100_000
 """A larger file gets a gzipped copy, so that the server never has to compress on its event loop."""
 
@@ -95,7 +97,8 @@ def render_pages(source: Path) -> Path:
     (site / "404.html").unlink()  # its links are absolute, and the site may be served below any path
     embed_search_worker(site)
     for page in site.rglob("*.html"):
-        extract_inline_scripts(page, site)
+        html = FIELD_TABLE.sub("<table data-fields>", page.read_text("utf-8"))
+        page.write_text(extract_inline_scripts(html, site, len(page.relative_to(site).parts) - 1), "utf-8")
     for path in list(site.rglob("*")):
         # Only a page that is opened from a file loads search.js; a server is asked for search.json.
         if path.suffix != ".png" and path.name != "search.js" and path.stat().st_size > COMPRESSED_BYTES_MIN:
@@ -113,12 +116,12 @@ def embed_search_worker(site: Path) -> None:
     shutil.rmtree(worker.parent)
 
 
-def extract_inline_scripts(page: Path, site: Path) -> None:
+def extract_inline_scripts(html: str, site: Path, depth: int) -> str:
     """Move a page's inline scripts to files, because the server's content security policy forbids inline ones."""
 
     def extract(script: re.Match[str]) -> str:
         name = f"assets/inline.{hashlib.sha256(script[1].encode()).hexdigest()[:8]}.js"
         (site / name).write_text(script[1], "utf-8")
-        return f'<script src="{"../" * (len(page.relative_to(site).parts) - 1)}{name}"></script>'
+        return f'<script src="{"../" * depth}{name}"></script>'
 
-    page.write_text(re.sub(r"(?s)<script>(.*?)</script>", extract, page.read_text("utf-8")), "utf-8")
+    return re.sub(r"(?s)<script>(.*?)</script>", extract, html)

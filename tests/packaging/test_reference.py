@@ -8,12 +8,19 @@ from docs.generator.api import API, build_api_page, list_apis
 from docs.generator.markdown import ManualInvalid
 from docs.generator.references import DOCS, build_pages
 from docs.generator.settings import format_parameters, format_settings
+from strongroom_node.agent.config.connections import _RETRY
+from strongroom_node.agent.config.schema import RETRIES_DEFAULT
 from strongroom_node.audit.devices.registry import COMMON_OPTIONS, OPTIONS
 from strongroom_node.config import values
 from strongroom_node.config.availability import SEAL_TYPES
 from strongroom_node.config.decode import Parameter
 from strongroom_node.config.listener import ListenerProfiling
+from strongroom_node.config.load import _LOCKOUT
 from strongroom_node.config.seal import _SETTING_NAMES
+from strongroom_node.config.storage import CONSUL
+from strongroom_node.identity.lockout import LockoutRule
+from strongroom_node.registration import consul, lock
+from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 
@@ -76,3 +83,23 @@ def test_handwritten_pages_name_every_setting_of_the_seals_and_audit_devices() -
     for page, names in names_by_page.items():
         text = (DOCS / page).read_text()
         assert not {name for name in names if not re.search(rf"\b{name}\b", text)}, page
+
+
+def test_defaults_that_descriptions_state_are_those_of_the_code() -> None:
+    lockout = LockoutRule()
+    phrases = [
+        (CONSUL["address"], f"`{create_consul_agent({}, {}).base.removeprefix('http://')}` by default"),
+        (
+            CONSUL["session_ttl"],
+            f"{lock.SESSION_TTL_SECONDS:g}s by default, and at least {lock.SESSION_TTL_SECONDS_MIN:g}s",
+        ),
+        (
+            CONSUL["check_timeout"],
+            f"{consul.CHECK_TTL_SECONDS:g}s by default, and at least {consul.CHECK_TTL_SECONDS_MIN:g}s",
+        ),
+        (_LOCKOUT["lockout_threshold"], f" {lockout.threshold} by default"),
+        (_LOCKOUT["lockout_duration"], f" {lockout.duration / 60:g}m by default"),
+        (_LOCKOUT["lockout_counter_reset"], f" {lockout.counter_reset / 60:g}m by default"),
+        (_RETRY["num_retries"], f" {RETRIES_DEFAULT} by default"),
+    ]
+    assert not [phrase for parameter, phrase in phrases if phrase not in parameter.description]

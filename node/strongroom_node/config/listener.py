@@ -98,7 +98,7 @@ class ListenerConfig:
     """The cipher suites up to TLS 1.2, by IANA name, such as `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384`."""
     tls_prefer_server_cipher_suites: bool = setting(values.read_boolean, default=False)
     tls_require_and_verify_client_cert: bool = setting(values.read_boolean, default=False)
-    """Reject clients without a trusted certificate."""
+    """Reject clients without a certificate from a CA in `tls_client_ca_file`."""
     tls_client_ca_file: str = setting(values.read_string, "")
     """The PEM file of the CAs that client certificates are verified with."""
     tls_disable_client_certs: bool = setting(values.read_boolean, default=False)
