@@ -142,6 +142,8 @@ def test_a_namespace_is_created_limited_locked_and_deleted(admin, clouds):
     assert api.send("GET", f"{parent}/eu/sys/mounts")[0] == 200
     confirm(admin, "Delete", "eu")
     admin.expect_text("No namespaces here")
+    page.get_by_role("link", name="Usage").click()
+    expect(page.get_by_role("table", name="Callers")).to_contain_text("token of an ancestor namespace")
     assert api.read(f"{parent}/sys/namespaces/eu") is None
 
 
@@ -172,6 +174,11 @@ def test_a_failed_sync_shows_its_error_and_succeeds_on_retry(admin, clouds):
     admin.go("sys/sync/destinations/")
     expect(find_row(admin, "shop")).to_contain_text("1 synced")
     admin.click("shop")
+    store.cloud.is_down = True
+    admin.click("Stop syncing")
+    admin.click("Stop syncing")
+    expect(find_row(admin, "secret/db")).to_contain_text("Removal failed")
+    expect(page.get_by_role("button", name="Retry")).to_have_count(0)  # it would send the secret again
     admin.click("Delete")
     admin.click("Delete")
     admin.expect_text("No destinations")

@@ -27,6 +27,13 @@ async def test_the_remote_secret_follows_writes_deletions_and_the_removal(synced
     assert node.core.components.sync.view.walk() == []
 
 
+@only("azure-kv")
+async def test_a_failure_names_the_action_that_would_retry_it(synced):
+    synced.cloud.is_down = True
+    for action in ("set", "remove"):
+        assert (await synced.associate("app", action))["failed_action"] == action
+
+
 async def test_an_unchanged_value_and_an_unassociated_secret_cause_no_call(synced, node):
     calls = len(synced.cloud.requests)
     await synced.write("app", n=1)

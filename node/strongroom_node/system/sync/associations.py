@@ -71,7 +71,10 @@ async def _iter_keys(store: SyncStore, prefix: str) -> AsyncIterator[str]:
 
 def _describe_status(association: Association) -> dict[str, str]:
     status = {"sync_status": association.status.value, "updated_at": format_micros(micros(association.updated))}
-    return status | ({"error": association.error} if association.error else {})
+    if not association.error:
+        return status
+    # Without the action, a client would retry a failed removal with `set`, which sends the secret again.
+    return status | {"error": association.error, "failed_action": "remove" if association.is_removed else "set"}
 
 
 def _describe_association(components: Components, association: Association) -> dict[str, dict[str, str]]:

@@ -7,7 +7,7 @@ import { Empty, Page, Time } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h, redraw } from "../../render.js";
-import { DESTINATIONS, listDestinations, STORES, Status } from "../sync/stores.js";
+import { DESTINATIONS, isRetriable, listDestinations, STORES, Status } from "../sync/stores.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions, SYNC_STATUS_PATH } from "./store.js";
 
@@ -79,7 +79,9 @@ export async function openSync(page, secret) {
 		h(
 			"div",
 			{ class: "actions" },
-			row.error && canSet(row) && Button({ kind: "quiet", onclick: reportErrors(() => change(row, "set")) }, "Retry"),
+			isRetriable(row) &&
+				canSet(row) &&
+				Button({ kind: "quiet", onclick: reportErrors(() => change(row, "set")) }, "Retry"),
 			can(formatPath(row, "remove"), "update") &&
 				Button({ kind: "quiet danger", onclick: () => stop(row) }, "Stop syncing"),
 		);

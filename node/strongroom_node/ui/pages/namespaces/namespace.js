@@ -106,13 +106,16 @@ const Deletion = ({ leases_left: count }) =>
 export async function openNamespace(page, name) {
 	const path = NAMESPACES + name;
 	const can = await loadCapabilities([path, USAGE, LIMITS + name, LOCK + name, UNLOCK + name]);
+	// A token that may only list namespaces gets the same record from the listing.
+	const load = async () =>
+		can(path, "read") ? read(path, {}, page.signal) : (await list(NAMESPACES, {}, page.signal)).key_info[`${name}/`];
 	// Only the parent's listing has the usage of a locked namespace.
 	const [record, usages] = await Promise.all([
-		read(path, {}, page.signal),
+		load(),
 		can(USAGE, "list") ? list(USAGE, { after: name.slice(0, -1) }, page.signal) : null,
 	]);
 	const state = { name, can, record, usage: usages?.key_info[`${name}/`], unlockKey: "", once: createShownOnce(page) };
-	const refresh = async () => (state.record = await read(path, {}, page.signal).catch(() => state.record));
+	const refresh = async () => (state.record = await load().catch(() => state.record));
 	page.every(POLL_INTERVAL_MS, () => state.record?.tainted && refresh());
 	const requests = () => [
 		{ label: "Read the namespace", method: "GET", path },

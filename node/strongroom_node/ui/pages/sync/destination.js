@@ -10,11 +10,22 @@ import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { addSecret, deleteDestination, retrySecrets, stopSyncing } from "./changes.js";
 import { loadPauseNotice } from "./pause.js";
-import { Counts, DESTINATIONS, formatDestinationPath, getState, listSecrets, STORES, Status } from "./stores.js";
+import {
+	Counts,
+	DESTINATIONS,
+	formatDestinationPath,
+	getState,
+	isRetriable,
+	listSecrets,
+	STORES,
+	Status,
+} from "./stores.js";
 
 const POLL_INTERVAL_MS = 5000;
 const ROWS_MAX = 200;
 const FILTER_FROM = 10;
+
+const formatDataPath = ({ mount, secret_name: name }) => `${mount}/data/${name}`;
 
 function RetryButton(state, secrets, text, kind) {
 	const onclick = reportErrors(async () => {
@@ -33,12 +44,12 @@ function Secrets(state) {
 	const { secrets, may } = state;
 	const text = "Add one here, or on the Sync tab of a secret.";
 	if (!secrets.length) return Empty({ icon: "cloud", title: "No secret is synced here", text });
-	const failed = secrets.filter((row) => getState(row) === "Failed");
+	const failed = secrets.filter((row) => may.add && isRetriable(row) && state.canRead(row));
 	const Actions = (row) =>
 		h(
 			"div",
 			{ class: "actions" },
-			may.add && getState(row) === "Failed" && RetryButton(state, [row], "Retry", "quiet"),
+			failed.includes(row) && RetryButton(state, [row], "Retry", "quiet"),
 			may.remove && Button({ kind: "quiet danger", onclick: () => stopSyncing(state, row) }, "Stop syncing"),
 		);
 	const columns = [
@@ -53,7 +64,7 @@ function Secrets(state) {
 	return Section(
 		{
 			title: "Secrets",
-			actions: [Counts(secrets), may.add && failed.length > 1 && RetryButton(state, failed, "Retry all failed")],
+			actions: [Counts(secrets), failed.length > 1 && RetryButton(state, failed, "Retry all failed")],
 		},
 		(secrets.length > FILTER_FROM || Boolean(state.filter)) && h("input", { ...filter, value: state.filter }),
 		Table({ label: "Secrets", columns, rows, key: (row) => row.path, limit: ROWS_MAX }),
@@ -90,7 +101,11 @@ export async function openDestination(page, destination) {
 		edit: !isPurging && can(path, "update"),
 	};
 	async function refresh() {
-		if (can(statusPath, "read")) state.secrets = await listSecrets(destination, signal);
+		if (!can(statusPath, "read")) return;
+		const secrets = await listSecrets(destination, signal);
+		// Only a token that may read a secret may send it.
+		const canOnData = await loadCapabilities(secrets.filter(isRetriable).map(formatDataPath));
+		Object.assign(state, { secrets, canRead: (row) => canOnData(formatDataPath(row), "read") });
 	}
 	const state = { name, path, may, signal, refresh, secrets: null, filter: "", isRetrying: false };
 	await refresh();

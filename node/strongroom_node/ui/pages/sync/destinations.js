@@ -41,13 +41,20 @@ export async function openDestinations({ signal }) {
 	const formatNewPath = (type) => formatDestinationPath({ type, name: "new" });
 	const can = await loadCapabilities([
 		...destinations.map(formatStatusPath),
+		...destinations.map(formatDestinationPath),
 		...Object.keys(STORES).map(formatNewPath),
 	]);
 	const readable = destinations.filter((destination) => can(formatStatusPath(destination), "read"));
 	const counts = new Map(readable.map((destination) => [destination, Muted("Loading…")]));
 	loadCounts(readable, counts, signal);
 	const columns = [
-		{ title: "Destination", cell: (row) => h("a", { href: link(formatDestinationPath(row)) }, row.name) },
+		{
+			title: "Destination",
+			cell: (row) =>
+				can(formatDestinationPath(row), "read")
+					? h("a", { href: link(formatDestinationPath(row)) }, row.name)
+					: row.name,
+		},
 		{ title: "Store", cell: (row) => STORES[row.type] },
 		{ title: "Secrets", cell: (row) => counts.get(row) ?? "–" },
 	];

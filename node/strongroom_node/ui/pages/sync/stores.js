@@ -18,9 +18,18 @@ const STATES = { SYNCED: "Synced", PENDING: "Pending", UNSYNCED: "Not synced" };
 /** @param {{sync_status: string}} association */
 export const getState = (association) => STATES[association.sync_status] ?? "Failed";
 
-/** @param {{sync_status: string, error?: string}} association */
+/**
+ * Return whether sending the secret again repeats what failed. It would undo a failed removal.
+ * @param {{failed_action?: string}} association
+ */
+export const isRetriable = (association) => association.failed_action === "set";
+
+/** @param {{sync_status: string, error?: string, failed_action?: string}} association */
 export const Status = (association) => [
-	Badge(TONES[getState(association)], getState(association)),
+	Badge(
+		TONES[getState(association)],
+		association.failed_action === "remove" ? "Removal failed" : getState(association),
+	),
 	association.error && h("p", { class: "help" }, association.error),
 ];
 
