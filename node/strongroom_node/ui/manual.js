@@ -10,6 +10,7 @@ const BY_PAGE = {
 	backups: "operations/backup-and-restore",
 	certificates: "reference/engines/pki",
 	cluster: "operations/nodes",
+	database: "reference/engines/database",
 	denied: "operations/access-tools#why-is-a-request-denied",
 	enable: "reference/engines/index",
 	engines: "reference/engines/index",

@@ -1,6 +1,7 @@
 """The data behind the `examples` of the web UI's page registry, and behind its screenshot."""
 
 from support.harness.clients.browser import API
+from support.samples.ui_engines import create_database, create_external_key
 
 MARKED_SECRET = "marked-s3cret-value"
 """Part of every secret value, so that tests can search for leaks."""
@@ -38,10 +39,13 @@ def create_sample(api: API) -> None:
 
     api.write("sys/mounts/transit", type="transit", description="Encryption for applications")
     api.write("transit/keys/orders")
+    api.write("transit/keys/orders/rotate")
     api.write("sys/mounts/pki", type="pki", description="The internal CA", config={"max_lease_ttl": "87600h"})
     api.write("pki/root/generate/internal", common_name="Example Root", issuer_name="root", key_type="ec", ttl="87600h")
     api.write("pki/roles/web", allowed_domains="example.com", allow_subdomains=True, key_type="ec", max_ttl="720h")
     api.write("pki/issue/web", common_name="shop.example.com", ttl="72h")
+    create_database(api)
+    create_external_key(api)
 
     api.write("sys/auth/userpass", type="userpass", description="Staff")
     api.write("auth/userpass/users/alice", password=MARKED_SECRET, token_policies="team")

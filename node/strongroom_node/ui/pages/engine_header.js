@@ -19,7 +19,7 @@ export async function loadEngineHeader({ mount, path }, tabs, paths = []) {
 		.map(([text, target]) => ({
 			text,
 			href: link(mount.path + target),
-			isCurrent: [path, `${path}/`].includes(mount.path + target),
+			isCurrent: target ? `${path}/`.startsWith(mount.path + target) : path.length <= mount.path.length,
 		}));
 	const all = { text: "All operations", href: link(mount.path, { view: "all" }) };
 	return { can, header: { ...describeMountHeader(mount, can), tabs: [...shown, all] } };

@@ -269,10 +269,16 @@ export const PAGES = [
 		examples: ["pki/", "pki/issuers/"],
 	},
 	{
+		id: "database",
+		matches: matchInMounts("database", /^(|(config|roles|static-roles)\/?|(config|roles)\/\{name\}|creds\/[^/]+)$/),
+		load: () => import("./database/index.js"),
+		examples: ["database/", "database/roles/{name}"],
+	},
+	{
 		id: "generic",
 		matches: (_, mount) => mount && mount.type !== "system",
 		load: () => import("./generic/index.js"),
-		examples: ["pki/?view=all", "pki/roles/web", "transit/keys/orders?view=all", "auth/userpass/users/alice?view=edit"],
+		examples: ["pki/?view=all", "pki/roles/web", "auth/userpass/users/alice?view=edit"],
 	},
 ];
 
