@@ -64,7 +64,9 @@ def test_an_item_is_created_read_and_deleted(tab, api, kind):
     expect(main).to_contain_text([*values.values()][-1])
     assert not main.locator(".mask").count(), "a response field is not declared"
     if kind == "transit":
+        expect(main.get_by_role("button", name="Delete", exact=True)).to_have_count(0)
         api.write(f"{mount}/keys/{name}/config", deletion_allowed=True)
+        tab.go(f"{mount}/keys/{name}?view=all")
     tab.click("Delete")
     if tab.page.get_by_label("to confirm").count():
         tab.page.get_by_label("to confirm").fill(name)

@@ -51,6 +51,7 @@ def create_data(api, prefix):
     api.write(f"{prefix}kv/delete/a", **VERSION)
     api.write(f"sys/mounts/{prefix}transit", type="transit")
     api.write(f"{prefix}transit/keys/a")
+    api.write(f"{prefix}transit/keys/a/config", deletion_allowed=True)
     api.write(f"sys/auth/{prefix}users", type="userpass")
     api.write(f"auth/{prefix}users/users/a", password="pw")
     api.write(f"sys/policies/acl/{prefix}kv", policy="# a")

@@ -28,6 +28,7 @@ const BY_PAGE = {
 	sites: "operations/site-failover",
 	takeover: "reference/takeover",
 	tools: "reference/api/sys",
+	transit: "reference/engines/transit",
 	webhooks: "reference/webhooks",
 };
 

@@ -275,6 +275,12 @@ export const PAGES = [
 		examples: ["database/", "database/roles/{name}"],
 	},
 	{
+		id: "transit",
+		matches: matchInMounts("transit", /^(|keys|keys\/[^/]*)$/),
+		load: () => import("./transit/index.js"),
+		examples: ["transit/keys/orders"],
+	},
+	{
 		id: "generic",
 		matches: (_, mount) => mount && mount.type !== "system",
 		load: () => import("./generic/index.js"),
