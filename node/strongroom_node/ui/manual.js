@@ -14,6 +14,7 @@ const BY_PAGE = {
 	denied: "operations/access-tools#why-is-a-request-denied",
 	enable: "reference/engines/index",
 	engines: "reference/engines/index",
+	"external-keys": "reference/external-keys",
 	generic: "reference/plugins",
 	home: "index",
 	identity: "reference/engines/identity",

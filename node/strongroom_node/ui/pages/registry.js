@@ -237,6 +237,16 @@ export const PAGES = [
 		hasData: async () => Boolean(session.seal?.on_hold || (await read("sys/takeover"))),
 		load: () => import("./takeover/index.js"),
 	},
+	{
+		id: "external-keys",
+		path: "sys/external-keys/configs/",
+		matches: (path) => `${path}/`.startsWith("sys/external-keys/configs/"),
+		endpoint: "sys/external-keys/configs/{config}",
+		menu: { group: "Administration", title: "External keys", icon: "lock" },
+		needs: ["sys/external-keys/configs/", "list"],
+		load: () => import("./external_keys/index.js"),
+		examples: ["sys/external-keys/configs/hsm"],
+	},
 	// Pages with a path of their own go above this line.
 	{
 		id: "tools",

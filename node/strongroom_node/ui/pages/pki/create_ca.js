@@ -6,13 +6,14 @@ import { runWithRollback } from "../../components/job_form.js";
 import { currentNamespace, encodePath } from "../../router.js";
 import { findTunePath } from "../mount_header.js";
 
-export const KEY_TYPES = {
+const KEY_TYPES = {
 	"ECDSA P-256": { key_type: "ec", key_bits: 256 },
 	"ECDSA P-384": { key_type: "ec", key_bits: 384 },
 	"RSA 3072": { key_type: "rsa", key_bits: 3072 },
 	"RSA 4096": { key_type: "rsa", key_bits: 4096 },
 	Ed25519: { key_type: "ed25519" },
 };
+export const EXTERNAL_KEY = "An external key, in an HSM or KMS";
 const URL_FIELDS = ["issuing_certificates", "crl_distribution_points", "ocsp_servers"];
 const SIGN = "root/sign-intermediate";
 /** The text of each kind, and the paths that it writes. */
@@ -33,6 +34,7 @@ const listOtherMounts = (mount) =>
 /** Return the paths whose capabilities the functions of this module need. */
 export const listCAPaths = (mount) => [
 	...Object.values(KINDS).flatMap(([, ...paths]) => paths.map((path) => mount.path + path)),
+	...["root", "intermediate"].map((type) => `${mount.path}${type}/generate/kms`),
 	`${mount.path}config/urls`,
 	...listOtherMounts(mount).map((path) => path + SIGN),
 ];
@@ -42,6 +44,12 @@ export const listCAKinds = (mount, can) =>
 	Object.entries(KINDS)
 		.filter(([, [, ...paths]]) => paths.every((path) => can(mount.path + path, "update")))
 		.map(([kind, [text]]) => [kind, text]);
+
+/** Return the key types that the token may use for a kind of CA. */
+export const listKeyTypes = (mount, can, kind) => [
+	...Object.keys(KEY_TYPES),
+	...(can(`${mount.path}${kind === "root" ? "root" : "intermediate"}/generate/kms`, "update") ? [EXTERNAL_KEY] : []),
+];
 
 /** Load what the form depends on: the mounts that can sign, the mount's maximum TTL, and whether it lacks URLs. */
 export async function loadCAOptions({ mount, can, signal }) {
@@ -74,20 +82,21 @@ function buildURLs(mount, address) {
 }
 
 /** Return the requests that create the CA of the form, by their purpose. Those that are not needed are false. */
-export function planCA(mount, options, { kind, name, seconds, keyType, parent, address, bundle }) {
+export function planCA(mount, options, { kind, name, seconds, keyType, reference, parent, address, bundle }) {
 	const ttl = `${seconds}s`;
 	const subject = { common_name: name.trim() };
-	const key = { ...subject, ...KEY_TYPES[keyType] };
+	const key = { ...subject, ...(KEY_TYPES[keyType] ?? { external_key_ref: reference.trim() }) };
+	const source = keyType === EXTERNAL_KEY ? "kms" : "internal";
 	const isShort = kind !== "import" && kind !== "csr" && options.maxTTL < seconds;
 	const creation = {
-		root: buildRequest("Generate the root", `${mount.path}root/generate/internal`, { ...key, ttl }),
+		root: buildRequest("Generate the root", `${mount.path}root/generate/${source}`, { ...key, ttl }),
 		import: {
 			...buildRequest("Import", `${mount.path}issuers/import/bundle`, { pem_bundle: bundle }),
 			secrets: ["pem_bundle"],
 		},
 	};
 	return {
-		create: creation[kind] ?? buildRequest("Generate the CSR", `${mount.path}intermediate/generate/internal`, key),
+		create: creation[kind] ?? buildRequest("Generate the CSR", `${mount.path}intermediate/generate/${source}`, key),
 		tune:
 			isShort && options.tunePath && buildRequest("Raise the maximum TTL", options.tunePath, { max_lease_ttl: ttl }),
 		urls:
@@ -117,7 +126,8 @@ export function createCA(mount, plan) {
 		}
 		const { data, warnings } = await send(plan.create);
 		if (!plan.sign) return { csr: data.csr, warnings };
-		onFailure("key", () => remove(`${mount.path}key/${data.key_id}`));
+		// An external key may have been in the mount before.
+		if (!plan.create.body.external_key_ref) onFailure("key", () => remove(`${mount.path}key/${data.key_id}`));
 		const signed = await send({ ...plan.sign, body: { ...plan.sign.body, csr: data.csr } });
 		const chain = new Set([signed.data.certificate, ...signed.data.ca_chain].map((block) => block.trim()));
 		await setSigned(mount, [...chain].join("\n"));

@@ -1,6 +1,6 @@
 // Issue a certificate with a role, and download it with its private key.
 
-import { loadCapabilities, read, send } from "../../api.js";
+import { loadCapabilities, send } from "../../api.js";
 import { Button, Field, Notice, Options } from "../../components/basics.js";
 import { createForm } from "../../components/form.js";
 import { Failure, Page, Section } from "../../components/page.js";
@@ -12,6 +12,7 @@ import { formatSpan } from "../../format.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { openGenerated } from "../engine_header.js";
+import { readPreview } from "../preview.js";
 import { CertificateFields, DownloadButton, formatCertificateName, loadUsableRoles, SETUP_STEPS } from "./common.js";
 import { parseCertificate } from "./x509.js";
 
@@ -79,7 +80,7 @@ export async function openIssue(page, roleName) {
 	const [can, usable] = await Promise.all([loadCapabilities([path, rolePath]), loadUsableRoles(mount.path, signal)]);
 	const header = { title: "Issue a certificate", crumbs: [[mount.path, mount.path], [`issue/${roleName}`]] };
 	if (!can(path, "update")) return () => Page(header, Failure({ status: 403, request: { method: "POST", path } }));
-	const role = can(rolePath, "read") ? await read(rolePath, null, signal) : null;
+	const role = await readPreview(can, rolePath, signal);
 	const once = createShownOnce(page);
 	const buildRequest = (body) => ({ label: "Issue", method: "POST", path, body });
 	let result = null;

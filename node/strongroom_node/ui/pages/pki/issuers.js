@@ -1,6 +1,6 @@
 // The issuers of a mount, as a tree below the CAs that signed them.
 
-import { loadCapabilities, read, write } from "../../api.js";
+import { loadCapabilities, write } from "../../api.js";
 import { Badge, Button, Icon } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
@@ -8,6 +8,7 @@ import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
+import { readPreview } from "../preview.js";
 import { CertificateFields, DownloadButton, Expiry, formatCertificateName, loadIssuers } from "./common.js";
 import { listCAKinds } from "./create_ca.js";
 import { namesIssuer } from "./x509.js";
@@ -73,7 +74,7 @@ export async function openIssuers({ mount, header, can: canCreate, signal }) {
 	const issuers = await loadIssuers(mount.path, signal);
 	const formatPath = ({ id }) => `${mount.path}issuer/${id}`;
 	const can = await loadCapabilities([`${mount.path}config/issuers`, ...issuers.map(formatPath)]);
-	const isRevoked = async (path) => can(path, "read") && (await read(path, null, signal)).revoked;
+	const isRevoked = async (path) => (await readPreview(can, path, signal))?.revoked;
 	const rows = arrangeTree(
 		await Promise.all(issuers.map(async (issuer) => ({ ...issuer, isRevoked: await isRevoked(formatPath(issuer)) }))),
 	);

@@ -12,7 +12,7 @@ import { formatSpan } from "../../format.js";
 import { h } from "../../render.js";
 import { navigate } from "../../router.js";
 import { SETUP_STEPS } from "./common.js";
-import { createCA, KEY_TYPES, listCAKinds, loadCAOptions, planCA, setSigned } from "./create_ca.js";
+import { createCA, EXTERNAL_KEY, listCAKinds, listKeyTypes, loadCAOptions, planCA, setSigned } from "./create_ca.js";
 
 const YEAR_SECONDS = 31_536_000;
 const HELP = {
@@ -53,7 +53,7 @@ function TTLEffect({ maxTTL, tunePath }, plan, { kind, seconds }) {
 	);
 }
 
-const Fields = (state, { kinds, options, validity }) => [
+const Fields = (state, { kinds, keyTypes, options, validity }) => [
 	Select(state, "kind", "Type", kinds, HELP[state.kind]),
 	state.kind === "intermediate" && Select(state, "parent", "Signed by", options.parents),
 	state.kind === "import"
@@ -64,8 +64,14 @@ const Fields = (state, { kinds, options, validity }) => [
 					"div",
 					{ class: "engine-row", key: "key" },
 					state.kind !== "csr" && validity.view(),
-					Select(state, "keyType", "Key type", Object.keys(KEY_TYPES)),
+					Select(state, "keyType", "Key type", keyTypes),
 				),
+				state.keyType === EXTERNAL_KEY &&
+					TextField(state, "reference", "External key", {
+						required: true,
+						placeholder: "CONFIG:KEY",
+						help: "A key that is granted to this mount under External keys.",
+					}),
 			],
 	options.needsURLs &&
 		TextField(state, "address", "Server address", {
@@ -98,7 +104,15 @@ export async function openCASetup(page, isFirst) {
 	const kinds = listCAKinds(mount, can).filter(([kind]) => kind !== "intermediate" || options.parents.length);
 	const request = { method: "POST", path: `${mount.path}root/generate/internal` };
 	if (!kinds.length) return () => Page(header, Failure({ status: 403, request }));
-	const state = { kind: kinds[0][0], name: "", keyType: "ECDSA P-256", bundle: "", csr: "", isSaved: false };
+	const state = {
+		kind: kinds[0][0],
+		name: "",
+		keyType: "ECDSA P-256",
+		reference: "",
+		bundle: "",
+		csr: "",
+		isSaved: false,
+	};
 	Object.assign(state, { parent: options.parents[0], address: location.origin });
 	const [rootValidity, intermediateValidity] = [10, 5].map((years) =>
 		createDuration({ id: "ca-validity", label: "Valid for", value: years * YEAR_SECONDS, required: true }),
@@ -129,7 +143,7 @@ export async function openCASetup(page, isFirst) {
 				? SigningRequest(mount, state, complete)
 				: JobForm(
 						{ state, action: ACTIONS[state.kind], submit },
-						Fields(state, { kinds, options, validity: getValidity() }),
+						Fields(state, { kinds, keyTypes: listKeyTypes(mount, can, state.kind), options, validity: getValidity() }),
 						TTLEffect(options, getPlan(), getValues()),
 					),
 		);
