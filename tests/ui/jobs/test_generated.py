@@ -16,6 +16,7 @@ KINDS = [
 ]
 MOUNTS = [f"{kind}/" for kind in (*KINDS, "identity", "auth/token", "sys")]
 POOR_LABEL = re.compile(r"[{_]|^Submit$|^Run$|^Done\.?$|more options$|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+BUILT_IN_NAME = re.compile(r"\ballow_all$")  # an item's name is shown as clients and the CLI must spell it
 # The titles, buttons and field labels of a mount's pages, without drawing them, which takes much longer.
 LIST_LABELS = """async (mount) => {
   const { describeMount, listRelated, listTopLevel } = await import("/ui/openapi.js");
@@ -94,7 +95,8 @@ def test_titles_and_labels_are_words_on_every_generated_page(user, namespace):
         assert not [(path, label) for path, label in labels if POOR_LABEL.search(label)]
     pages = crawl(user, namespace)
     assert f"#ssh/roles/app?namespace={namespace}&view=all&edit=true" in pages
-    assert not {(route, label) for route, page in pages.items() for label in page["labels"] if POOR_LABEL.search(label)}
+    labels = {(route, label) for route, page in pages.items() for label in page["labels"]}
+    assert not {(route, label) for route, label in labels if POOR_LABEL.search(BUILT_IN_NAME.sub("", label))}
     assert not {route: page["cards"] for route, page in pages.items() if len({*page["cards"]}) < len(page["cards"])}
 
 
@@ -150,6 +152,14 @@ def test_item_offers_exactly_the_actions_that_its_type_supports(user, job_api):
     assert list_actions(user, f"{ssh}/roles/ca") & titles == {"Sign an SSH key"}
     assert list_actions(user, f"{ssh}/roles/otp") & titles == {"Generate a one-time password"}
     assert not list_actions(user, f"{transit}/") & TRANSIT_ACTIONS.keys()
+
+
+def test_built_in_item_offers_only_the_changes_that_the_server_accepts(user, job_api):
+    for item in ("assignment/allow_all", "key/default", "provider/default"):
+        path = f"identity/oidc/{item}"
+        offered = list_actions(user, path)
+        for title, method in {"Edit": "POST", "Delete": "DELETE"}.items():
+            assert (title in offered) == (job_api.send(method, path, {})[0] < 300), (item, title)
 
 
 def test_picker_and_lists_find_one_of_many_entities_and_certificates(user, job_api):

@@ -22,9 +22,17 @@ export function buildCrumbs({ mount, path, endpoints }) {
 	]);
 }
 
+/** What the server rejects for its built-in items, whatever the token may do. */
+const PROTECTED = new Map([
+	["identity/oidc/assignment/allow_all", ["update", "delete"]],
+	["identity/oidc/key/default", ["delete"]],
+	["identity/oidc/provider/default", ["delete"]],
+]);
+
 /** Return whether the token may use a capability on an endpoint's path. */
 export const isAllowed = (can, endpoint, path, capability) =>
-	endpoint.isPublic || can(path, capability, ...(endpoint.needsSudo ? ["sudo"] : []));
+	!PROTECTED.get(path)?.includes(capability) &&
+	(endpoint.isPublic || can(path, capability, ...(endpoint.needsSudo ? ["sudo"] : [])));
 
 /** Return the path that opens an endpoint's page, which is also the path whose capabilities matter. */
 export const formatTarget = (endpoint, path) => (endpoint.type === "list" ? `${path}/` : path);
