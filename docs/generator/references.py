@@ -5,7 +5,7 @@ from pathlib import Path
 
 from docs.generator.agent_settings import build_agent_page
 from docs.generator.cli import build_cli_page
-from docs.generator.markdown import ManualInvalid, format_names, format_table, join_paragraphs
+from docs.generator.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
 from docs.generator.server_settings import build_configuration_page
 from strongroom_node.telemetry.declared import DECLARED
 
@@ -19,17 +19,26 @@ def build_metrics_page() -> Iterator[str]:
         raise ManualInvalid(f"these metrics have no description: {', '.join(undescribed)}")
     yield "# Metrics"
     yield (
-        "[Monitoring](operations/monitoring.md) says how to collect and read these. The names follow Vault's. In the"
-        " Prometheus format, every dot and dash becomes `_`. No label contains a secret, a token or a path below a"
-        " mount."
+        "[Monitoring](operations/monitoring.md) says how to collect and read these, and the"
+        " [`telemetry` stanza](reference/configuration.md#telemetry) renames and filters them. The names follow"
+        " Vault's. In the Prometheus format, every dot and dash becomes `_`. No label contains a secret, a token or a"
+        " path below a mount."
     )
-    rows = [(f"`vault.{metric.name}`", metric.kind, metric.help, format_names(metric.labels)) for metric in DECLARED]
+    yield (
+        "`GET /v1/sys/metrics` returns a JSON summary of the last ten seconds, or with `?format=prometheus` the"
+        " Prometheus format. In `vault.route.*`, the slashes of a mount's path become dashes."
+    )
+    rows = [
+        (f"`vault.{metric.name}`", metric.kind, escape_text(metric.help), format_names(metric.labels))
+        for metric in DECLARED
+    ]
     yield format_table(("Metric", "Type", "Description", "Labels"), sorted(rows))
 
 
 def build_pages() -> dict[Path, str]:
     """Return the text of each page. Raises ManualInvalid."""
     pages = {
+        "metrics.md": build_metrics_page(),
         "reference/agent-configuration.md": build_agent_page(),
         "reference/cli.md": build_cli_page(),
         "reference/configuration.md": build_configuration_page(),

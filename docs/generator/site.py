@@ -100,7 +100,7 @@ def render_pages(source: Path) -> Path:
         html = FIELD_TABLE.sub("<table data-fields>", page.read_text("utf-8"))
         page.write_text(extract_inline_scripts(html, site, len(page.relative_to(site).parts) - 1), "utf-8")
     for path in list(site.rglob("*")):
-        # Only a page that is opened from a file loads search.js; a server is asked for search.json.
+        # Only a page that is opened from a file loads search.js; a served page loads search.json.
         if path.suffix != ".png" and path.name != "search.js" and path.stat().st_size > COMPRESSED_BYTES_MIN:
             path.with_name(f"{path.name}.gz").write_bytes(gzip.compress(path.read_bytes(), mtime=0))
     return site

@@ -244,4 +244,4 @@ DECLARED: Final = (
     ),
     MetricDeclaration("webhooks.queued", "gauge", "Events that await delivery, on the active node", ("webhook",)),
 )
-"""All metrics. A test checks that docs/metrics.md matches this list."""
+"""All metrics. `make docs` generates docs/metrics.md from this list."""

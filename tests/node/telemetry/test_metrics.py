@@ -1,7 +1,6 @@
 import json
 import re
 import timeit
-from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -10,17 +9,9 @@ from support.harness.node import running_node
 from strongroom_node.telemetry.declared import DECLARED
 from strongroom_node.telemetry.metrics import MetricReading, Metrics, MetricsSettings, choose_ttl_bucket
 
-DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"
-
 
 def scrape(metrics):
     return metrics.render("prometheus").body.decode()
-
-
-def test_manual_lists_exactly_the_declared_metrics():
-    rows = re.findall(r"^\| `vault\.([^`]+)` \| (\w+) \|[^|]+\| ([^|]*) \|$", DOCUMENT.read_text(), re.MULTILINE)
-    documented = {(name, kind, tuple(re.findall(r"`(\w+)`", labels))) for name, kind, labels in rows}
-    assert documented == {(declared.name, declared.kind, declared.labels) for declared in DECLARED}
 
 
 def test_declared_names_are_sorted_and_unique():
