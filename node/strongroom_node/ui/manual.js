@@ -5,6 +5,9 @@ import { Button } from "./components/basics.js";
 
 /** By the page's ID in pages/registry.js. */
 const BY_PAGE = {
+	account: "operations/web-ui",
+	approle: "reference/auth/approle",
+	approvals: "reference/control-groups",
 	audit: "operations/access-tools#who-accessed-a-secret",
 	"auth-methods": "reference/auth/index",
 	backups: "operations/backup-and-restore",
@@ -16,20 +19,26 @@ const BY_PAGE = {
 	engines: "reference/engines/index",
 	"external-keys": "reference/external-keys",
 	generic: "reference/plugins",
+	groups: "reference/engines/identity",
 	home: "index",
 	identity: "reference/engines/identity",
 	kv: "reference/engines/kv",
 	leases: "operations/usage-tools#which-application-holds-these-leases",
+	mfa: "tutorials/single-sign-on",
 	"mount-settings": "operations/web-ui",
+	namespaces: "reference/namespaces",
+	people: "reference/engines/identity",
 	pki: "reference/engines/pki",
 	plugins: "reference/plugins",
 	policies: "policies",
 	search: "operations/secret-tools#find-a-secret",
 	share: "operations/web-ui",
 	sites: "operations/site-failover",
+	sync: "reference/secret-sync",
 	takeover: "reference/takeover",
 	tools: "reference/api/sys",
 	transit: "reference/engines/transit",
+	usage: "operations/usage-tools",
 	webhooks: "reference/webhooks",
 };
 
