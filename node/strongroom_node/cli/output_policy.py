@@ -49,6 +49,7 @@ SUDO: Final = (
     "sys/plugins/catalog/{}",
     "sys/plugins/catalog/{}/{}",
     "sys/plugins/reload/backend",
+    "sys/policies/holders/{*}",
     "sys/policies/try",
     "sys/raw",
     "sys/raw/{*}",

@@ -195,6 +195,7 @@ _POLICY = CommandGroup(
         "delete": _create_leaf("policy:DELETE", "Deletes a policy by name"),
         "explain": _create_leaf("policy_explain:EXPLAIN", "Explains why a request is allowed or denied"),
         "fmt": _create_leaf("policy:FMT", "Formats a policy file"),
+        "holders": _create_leaf("policy_who:HOLDERS", "Lists the roles, users and groups that hold a policy"),
         "list": _create_leaf("policy:LIST", "Lists the installed policies"),
         "read": _create_leaf("policy:READ", "Prints a policy"),
         "test": _create_leaf("policy_test:TEST", "Checks policy files against assertions, offline"),

@@ -32,7 +32,7 @@ SUDO = """
     leases/lookup:list leases/owners/{owner}:read leases/owners:list leases/revoke-force/{prefix+}:update
     leases/revoke-owner/{owner}:update leases/revoke-prefix/{prefix+}:update leases:read
     plugins/catalog/{type}/{name}:read,update,delete plugins/catalog/{type}:list plugins/reload/backend:update
-    policies/try:update raw/{path+}:read,update,delete,list raw:read,list remount:update
+    policies/holders/{name+}:read policies/try:update raw/{path+}:read,update,delete,list raw:read,list remount:update
     replication/dr/primary/demote:update replication/dr/primary/disable:update replication/dr/primary/enable:update
     replication/dr/primary/revoke-secondary:update replication/dr/primary/secondary-token:update
     replication/dr/secondary/enable:update revoke-force/{prefix+}:update revoke-prefix/{prefix+}:update

@@ -146,6 +146,7 @@ def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
         (("usage", "growth"), 0, "secret/"),
         (("usage", "stale", "secret/"), 0, "No secret"),
         (("policy", "who", "read", PATHS[0]), 0, "auth/token/roles/web"),
+        (("policy", "holders", "app"), 0, "auth/token/roles/web"),
         (("policy", "explain", "-since=1h"), 0, f"auth/token/ role web: update {PATHS[-1]}"),
         (("policy", "try", "app", proposal), 3, f"read {PATHS[0]}"),
         (("policy", "try", "-new", "unused", proposal), 0, "0 denied from now on"),

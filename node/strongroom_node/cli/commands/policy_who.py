@@ -1,4 +1,4 @@
-"""`policy who`."""
+"""`policy who` and `policy holders`."""
 
 from typing import Any, Final
 
@@ -43,13 +43,30 @@ def _find_holders(context: Context) -> int:
         _print_table(context, ("Caller", "Requests", "Last"), rows)
     if data["has_usage"]:
         streams.print_line(f"{format_count(totals['callers'], 'caller')} sent this request{format_period(data)}.")
-    if totals["hidden_holders"]:
-        streams.print_stderr(
-            f"Not listed: {format_count(totals['hidden_holders'], 'holder')} that this token may not see."
-        )
+    _print_hidden_count(context, totals["hidden_holders"])
     if totals["holders"] > len(data["holders"]) or totals["callers"] > len(data["callers"]):
         streams.print_stderr("Not all holders and callers are listed. Raise -limit to see more.")
     return OK
+
+
+def _list_policy_holders(context: Context) -> int:
+    path, fields = f"sys/policies/holders/{context.arguments[0]}", {"limit": context.flags.get_int("limit")}
+    data = fetch_report(context, "Error listing the holders", "GET", path, fields)
+    if context.format != "table":
+        return print_value(context, data)
+    if data["holders"]:
+        _print_table(context, ("Holder", "Kind"), [[holder["path"], holder["kind"]] for holder in data["holders"]])
+    elif not data["totals"]["hidden_holders"]:
+        context.streams.print_line("No role, user, group or entity holds this policy.")
+    _print_hidden_count(context, data["totals"]["hidden_holders"])
+    if data["totals"]["holders"] > len(data["holders"]):
+        context.streams.print_stderr("Not all holders are listed. Raise -limit to see more.")
+    return OK
+
+
+def _print_hidden_count(context: Context, count: int) -> None:
+    if count:
+        context.streams.print_stderr(f"Not listed: {format_count(count, 'holder')} that this token may not see.")
 
 
 def _print_table(context: Context, header: tuple[str, ...], rows: list[list[str]]) -> None:
@@ -72,4 +89,16 @@ Needs sudo on sys/who.
     flags=(FORMAT, LIMIT, declare_since("720h")),
     arguments_min=2,
     arguments_max=2,
+)
+
+HOLDERS: Final = Command(
+    "[options] NAME",
+    """Lists the roles, users, groups and entities that name a policy. Tokens that were created
+with the policy directly are not listed. Needs sudo on sys/policies/holders/NAME.
+
+    $ vault policy holders team""",
+    _list_policy_holders,
+    flags=(FORMAT, LIMIT),
+    arguments_min=1,
+    arguments_max=1,
 )

@@ -1,4 +1,4 @@
-"""`sys/who`: which policies allow a request, who holds them, and who has sent it."""
+"""`sys/who`: which policies allow a request, who holds them, and who has sent it. Also one policy's holders."""
 
 import heapq
 from collections.abc import Mapping
@@ -26,6 +26,7 @@ from strongroom_node.system.policy_tools.explain import (
     route_query,
 )
 from strongroom_node.system.policy_tools.holders import iter_holders
+from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
@@ -88,6 +89,19 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
         has_usage=callers is not None,
         totals=totals,
     )
+
+
+async def list_policy_holders(engine: "SystemEngine", request: Request) -> Response:
+    """List the roles, users, groups and entities that name a policy, which need not exist."""
+    paths, limit = PathFilter(engine.components, await load_caller_acl(engine, request)), parse_limit(request)
+    holders: list[dict[str, str]] = []
+    totals = {"holders": 0, "hidden_holders": 0}
+    async for holder in iter_holders(engine, request, (request.get("name").lower(),)):
+        is_visible = paths.is_visible(holder.path)
+        totals["holders" if is_visible else "hidden_holders"] += 1
+        if is_visible and len(holders) < limit:
+            holders.append({"kind": holder.kind, "path": holder.path})
+    return Response(data={"holders": holders, "totals": totals})
 
 
 def _decide(
@@ -199,5 +213,21 @@ PATHS: Final = (
         },
         help="Show who may send a request, and who did.",
         description="Root tokens may send any request, and appear only as callers.",
+    ),
+    Path(
+        "policies/holders/{name+}",
+        fields={
+            "name": Text("Name of the policy."),
+            "limit": Int(f"Maximum number of holders, up to {RESULTS_MAX}.", default=100, query=True),
+        },
+        read=list_policy_holders,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        response_fields={
+            "holders": AnyValue("The roles, users, groups and entities, with kind and path."),
+            "totals": Map("The numbers of holders and hidden holders, including those beyond the limit."),
+        },
+        help="List the holders of a policy.",
     ),
 )

@@ -101,3 +101,20 @@ async def test_policy_holders_are_listed_without_usage_tracking():
         await node.policy("app", rule(PATH, "read"))
         await log_in(node, "web", "app")
         assert index_holders(await find_who(node)) == {"auth/approle/role/web": ("allowed", None)}
+
+
+async def test_holders_of_one_policy_are_listed_only_if_the_caller_may_see_them(node):
+    await log_in(node, "web", "app")
+    await log_in(node, "other", "app2")
+    await node.request("update", "identity/group", name="platform", policies=["app"])
+    data = (await node.request("read", "sys/policies/holders/App")).data
+    assert [holder["path"] for holder in data["holders"]] == ["auth/approle/role/web", "identity/group/name/platform"]
+    data = (await node.request("read", "sys/policies/holders/app", limit=1)).data
+    assert (len(data["holders"]), data["totals"]["holders"]) == (1, 2)
+
+    await node.policy("auditor", rule("sys/policies/holders/*", "read", "sudo") + rule("identity/group/*", "list"))
+    auditor = await log_in(node, "auditor", "auditor")
+    assert (await node.request("read", "sys/policies/holders/app", auditor)).data == {
+        "holders": [{"kind": "group", "path": "identity/group/name/platform"}],
+        "totals": {"holders": 1, "hidden_holders": 1},
+    }
