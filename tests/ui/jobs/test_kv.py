@@ -27,7 +27,7 @@ MARKUP = "<img src=x onerror=alert(1)>"
 
 
 def open_mount(user, mount):
-    user.page.locator("main").get_by_role("link").filter(has_text=mount).first.click()
+    user.page.locator("section", has_text="Secrets engines").get_by_role("link").filter(has_text=mount).click()
     user.clicks += 1
     user.tab.expect_title(mount)
 
