@@ -11,8 +11,31 @@ import { listPinnedMounts, togglePin } from "../shortlist.js";
 import { formatType } from "./mount_header.js";
 
 const FILTER_FROM = 12;
-const ENGINES = { title: "Secrets engines", action: "Enable engine", enablePath: "sys/mounts", needs: ["update"] };
-const METHODS = { title: "Auth methods", action: "Enable method", enablePath: "sys/auth", needs: ["update", "sudo"] };
+export const ENGINES = {
+	isAuth: false,
+	title: "Secrets engines",
+	action: "Enable engine",
+	enablePath: "sys/mounts",
+	samplePath: "sys/mounts/new",
+	needs: ["update"],
+};
+export const AUTH_METHODS = {
+	isAuth: true,
+	title: "Auth methods",
+	action: "Enable method",
+	enablePath: "sys/auth",
+	samplePath: "sys/auth/new",
+	needs: ["update", "sudo"],
+};
+export const LIST_MOUNTS = { label: "List mounts", method: "GET", path: "sys/internal/ui/mounts" };
+
+/** Return the mounts of ENGINES or AUTH_METHODS, without those that have pages of their own. */
+export const listMounts = ({ isAuth }) =>
+	catalog.mounts.filter((mount) => mount.isAuth === isAuth && !["system", "identity"].includes(mount.type));
+
+/** Draw the button that enables a mount, if `can`, which must know the `samplePath`, allows that. */
+export const EnableButton = ({ action, enablePath, samplePath, needs }, can, /** @type {string} */ kind) =>
+	can(samplePath, ...needs) && Button({ kind, icon: "plus", href: link(enablePath) }, action);
 
 function PinButton({ path }) {
 	const isPinned = listPinnedMounts().includes(path);
@@ -26,12 +49,10 @@ function PinButton({ path }) {
 }
 
 export default async function openMounts(page) {
-	const isAuth = page.path === "sys/auth/";
-	const { title, action, enablePath, needs } = isAuth ? METHODS : ENGINES;
-	const [can] = await Promise.all([loadCapabilities([`${enablePath}/new`]), refreshMounts()]);
-	const mounts = catalog.mounts.filter(
-		(mount) => mount.isAuth === isAuth && !["system", "identity"].includes(mount.type),
-	);
+	const kind = page.path === "sys/auth/" ? AUTH_METHODS : ENGINES;
+	const { title, isAuth } = kind;
+	const [can] = await Promise.all([loadCapabilities([kind.samplePath]), refreshMounts()]);
+	const mounts = listMounts(kind);
 	let filter = "";
 	const matches = ({ path, type, description }) =>
 		`${path} ${type} ${description}`.toLowerCase().includes(filter.toLowerCase());
@@ -44,12 +65,9 @@ export default async function openMounts(page) {
 		{ title: "Description", cell: (mount) => mount.description },
 		!isAuth && { title: "Pin", class: "end", cell: PinButton },
 	];
-	const actions =
-		can(`${enablePath}/new`, ...needs) && Button({ kind: "primary", icon: "plus", href: link(enablePath) }, action);
-	const requests = () => [{ label: "List mounts", method: "GET", path: "sys/internal/ui/mounts" }];
 	return () =>
 		Page(
-			{ title, actions, requests },
+			{ title, actions: EnableButton(kind, can, "primary"), requests: () => [LIST_MOUNTS] },
 			mounts.length > FILTER_FROM &&
 				h("input", {
 					class: "filter",

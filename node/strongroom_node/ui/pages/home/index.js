@@ -1,68 +1,84 @@
-// The home page: all mounts that the token can use.
+// The home page: what needs attention, the state of the cluster for operators, and what the token can use.
 
 import { loadCapabilities } from "../../api.js";
-import { catalog } from "../../catalog.js";
-import { Badge, Button, Icon } from "../../components/basics.js";
-import { Page, Section } from "../../components/page.js";
+import { catalog, findMount } from "../../catalog.js";
+import { Page } from "../../components/page.js";
 import { h } from "../../render.js";
-import { link } from "../../router.js";
+import { listRecentPaths } from "../../shortlist.js";
 import { formatType } from "../mount_header.js";
+import { AUTH_METHODS, ENGINES, EnableButton, LIST_MOUNTS, listMounts } from "../mounts.js";
+import { openAttention } from "./attention.js";
+import { openChecklist } from "./checklist.js";
+import { FACT_PATHS, isOperator, startFacts } from "./facts.js";
+import { ACL_PATH, openGrants } from "./grants.js";
+import { openOverview, REQUESTS_PATH } from "./overview.js";
+import { Links, Note, Panel } from "./panel.js";
 
-const FILTER_FROM = 12;
+const RECENT_MAX = 6;
 
-export default async function openHome() {
-	const can = await loadCapabilities(["sys/mounts/new", "sys/auth/new"]);
-	const mounts = catalog.mounts.filter((mount) => !["system", "identity"].includes(mount.type));
-	let filter = "";
-	const matches = ({ path, type, description }) =>
-		`${path} ${type} ${description}`.toLowerCase().includes(filter.toLowerCase());
-	const Cards = (isAuth) => {
-		const shown = mounts.filter((mount) => mount.isAuth === isAuth && matches(mount));
-		if (shown.length) return h("ul", { class: "cards" }, shown.map(MountCard));
-		return h("p", { class: "muted" }, filter ? "No mount matches the filter." : "Your token has access to none.");
-	};
-	const requests = () => [{ label: "List mounts", method: "GET", path: "sys/internal/ui/mounts" }];
+function Mounts(kind, can) {
+	const mounts = listMounts(kind);
+	const actions = EnableButton(kind, can, "quiet");
+	// Every token may use auth/token/, so on its own it is not worth a panel.
+	if (kind.isAuth && !actions && mounts.every((mount) => mount.type === "token")) return null;
+	const entries = mounts.map((mount) => ({ ...mount, detail: mount.description || formatType(mount) }));
+	return Panel(
+		{ title: kind.title, actions },
+		entries.length ? Links(entries) : Note("Your token has access to none."),
+	);
+}
+
+function Recent(isShownEmpty) {
+	const entries = listRecentPaths()
+		.filter((path) => findMount(path) && !catalog.mounts.some((mount) => mount.path === path))
+		// An ID would tell the user nothing.
+		.filter((path) => !/[0-9a-f]{8}-[0-9a-f]{4}-|([0-9a-f]{2}[:-]){8}/.test(path))
+		.slice(0, RECENT_MAX)
+		.map((path) => ({ path, icon: path.endsWith("/") ? "folder" : findMount(path).icon }));
+	const content = entries.length ? Links(entries) : isShownEmpty && Note("What you open in this tab appears here.");
+	return content && Panel({ title: "Recently opened" }, content);
+}
+
+export default async function openHome(page) {
+	const can = await loadCapabilities([
+		ENGINES.samplePath,
+		AUTH_METHODS.samplePath,
+		ACL_PATH,
+		REQUESTS_PATH,
+		...FACT_PATHS,
+	]);
+	// `can` allows everything, even a path that it never looked up, if the token may not look up its capabilities.
+	const canLoad = can("", "read") ? () => false : can;
+	// The sections load side by side, and none of them delays the page.
+	const facts = startFacts(canLoad, page.signal);
+	const hasOperations = isOperator(canLoad);
+	const overview = openOverview(canLoad, page);
+	const attention = openAttention(facts, hasOperations);
+	const checklist = openChecklist(facts);
+	const grants = openGrants({ can: canLoad, signal: page.signal, withSearch: !hasOperations });
+	const requests = () => [
+		LIST_MOUNTS,
+		{ label: "What this token may do", method: "GET", path: ACL_PATH },
+		can(REQUESTS_PATH, "read", "sudo") && {
+			label: "Requests by hour",
+			method: "GET",
+			path: REQUESTS_PATH,
+			query: { interval: "hour" },
+			sudo: true,
+		},
+	];
 	return () =>
 		Page(
 			{ title: "Home", requests },
-			mounts.length > FILTER_FROM &&
-				h("input", {
-					class: "filter",
-					type: "search",
-					"aria-label": "Filter mounts",
-					placeholder: "Filter mounts",
-					value: filter,
-					oninput: (event) => (filter = event.target.value),
-				}),
-			Section(
-				{
-					title: "Secrets engines",
-					actions:
-						can("sys/mounts/new", "update") && Button({ icon: "plus", href: link("sys/mounts") }, "Enable engine"),
-				},
-				Cards(false),
-			),
-			Section(
-				{
-					title: "Auth methods",
-					actions:
-						can("sys/auth/new", "update", "sudo") && Button({ icon: "plus", href: link("sys/auth") }, "Enable method"),
-				},
-				Cards(true),
+			overview.Figures(),
+			h("div", { class: "home-panels" }, attention(), overview.Chart()),
+			checklist(),
+			h("div", { class: "home-panels" }, grants()),
+			h(
+				"div",
+				{ class: "home-panels" },
+				Mounts(ENGINES, can),
+				h("div", { class: "home-column" }, Recent(!hasOperations), Mounts(AUTH_METHODS, can)),
 			),
 		);
-}
-
-function MountCard({ path, type, description, options, icon }) {
-	return h(
-		"li",
-		{ key: path },
-		h(
-			"a",
-			{ class: "card", href: link(path) },
-			h("span", { class: "tile" }, Icon(icon)),
-			h("div", null, h("strong", { class: "mono" }, path), h("p", { class: "help" }, description)),
-			Badge("", formatType({ type, options })),
-		),
-	);
 }

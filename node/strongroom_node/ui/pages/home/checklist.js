@@ -1,0 +1,64 @@
+// The items of the production checklist whose state the API reveals. It disappears when all are done.
+
+import { catalog } from "../../catalog.js";
+import { Icon } from "../../components/basics.js";
+import { h } from "../../render.js";
+import { session } from "../../session.js";
+import { findLink } from "./attention.js";
+import { getClusterHealth } from "./overview.js";
+
+// `isDone` is undefined if the token may not find out.
+function listItems(values) {
+	const { audit, backups, drill, quotas, trash } = values;
+	const nodes = getClusterHealth()?.nodes;
+	const urls = nodes?.length ? nodes.map((node) => node.api_address) : [location.origin];
+	return [
+		{ title: "Run at least three nodes", isDone: nodes?.length >= 3, page: "cluster" },
+		{ title: "Use TLS on the API port", isDone: urls.every((url) => url.startsWith("https:")) },
+		{ title: "Enable an audit device", isDone: Object.keys(audit).length > 0, path: "sys/audit" },
+		{
+			title: "Set up an auth method",
+			isDone: catalog.mounts.some((mount) => mount.isAuth && mount.type !== "token"),
+			path: "sys/auth",
+		},
+		{ title: "Work without a root token", isDone: !session.token.policies.includes("root") },
+		{ title: "Set a rate limit", isDone: quotas && quotas.keys.length > 0, path: "sys/quotas/rate-limit/" },
+		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups" },
+		{ title: "Set undo_window on each node", isDone: trash && trash.undo_window > 0 },
+		{ title: "Run a failover drill", isDone: drill && drill.latest?.state === "completed", page: "backups" },
+	].filter(({ isDone }) => isDone !== undefined && isDone !== null);
+}
+
+function Item(item) {
+	const href = !item.isDone && findLink(item);
+	return h(
+		"li",
+		{ class: item.isDone ? "ok muted" : null },
+		h(
+			"span",
+			{ class: "home-check", role: "img", "aria-label": item.isDone ? "Done" : "To do" },
+			item.isDone && Icon("ok"),
+		),
+		h(href ? "a" : "span", { href }, item.title),
+	);
+}
+
+/**
+ * Return the view of the checklist, for a token that may list the audit devices. It starts open on a new cluster, where
+ * most items are still to do.
+ * @param {ReturnType<typeof import("./facts.js").startFacts>} facts
+ */
+export const openChecklist = (facts) => () => {
+	if (facts.isBusy || !facts.values.audit || !session.token) return null;
+	const items = listItems(facts.values);
+	const done = items.filter((item) => item.isDone).length;
+	return (
+		done < items.length &&
+		h(
+			"details",
+			{ class: "card home-checklist", open: done < items.length / 2 },
+			h("summary", null, "Production checklist ", h("span", { class: "muted" }, `${done} of ${items.length} done`)),
+			h("ul", null, items.map(Item)),
+		)
+	);
+};
