@@ -12,6 +12,18 @@ import { link } from "../router.js";
 const PATH = "sys/search";
 const TYPING_DELAY_MS = 200;
 
+/**
+ * Turn typed words into the fields of `sys/search`. A word such as `owner=payments` selects by custom metadata.
+ * @param {string} typed
+ * @returns {{text: string, where?: Record<string, string>}}
+ */
+export function parseSearch(typed) {
+	const words = typed.trim().split(/\s+/);
+	const pairs = words.map((word) => word.match(/^(\w[\w.-]*)=(.+)$/)?.slice(1));
+	const text = words.filter((_, index) => !pairs[index]).join(" ");
+	return pairs.some(Boolean) ? { text, where: Object.fromEntries(pairs.filter(Boolean)) } : { text };
+}
+
 export const SecretResults = (rows) =>
 	Table({
 		label: "Results",
@@ -54,7 +66,7 @@ export default async function openSearch(page) {
 		controller = new AbortController();
 		const [text, signal] = [typed.trim(), AbortSignal.any([page.signal, controller.signal])];
 		history.replaceState(null, "", link(PATH, { text }));
-		const scan = text && scanSecrets({ text }, signal);
+		const scan = text && scanSecrets(parseSearch(text), signal);
 		await scan.started; // until then, the previous results stay
 		if (!signal.aborted) shown = scan;
 		redraw();
@@ -64,9 +76,10 @@ export default async function openSearch(page) {
 		clearTimeout(timer);
 		timer = setTimeout(search, TYPING_DELAY_MS);
 	}
-	const requests = () => [
-		{ label: "Search", method: "POST", path: PATH, body: { text: typed }, cli: ["kv", "find", typed] },
-	];
+	function requests() {
+		const body = parseSearch(typed);
+		return [{ label: "Search", method: "POST", path: PATH, body, cli: body.where ? undefined : ["kv", "find", typed] }];
+	}
 	const Nothing = () =>
 		Empty({ icon: "search", title: "No matches", text: "Only the folders that your token may list are searched." });
 	const describe = ({ items, next, isBusy }) =>
@@ -81,7 +94,14 @@ export default async function openSearch(page) {
 				h(
 					"form",
 					{ onsubmit: search },
-					Field({ id: "search-text", label: "Words in the path", value: typed, oninput, oncreate: focus }),
+					Field({
+						id: "search-text",
+						label: "Words in the path",
+						help: "A word such as owner=payments selects by custom metadata.",
+						value: typed,
+						oninput,
+						oncreate: focus,
+					}),
 				),
 				h("p", { class: "muted", "aria-live": "polite" }, shown && describe(shown)),
 				shown

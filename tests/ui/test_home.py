@@ -1,0 +1,61 @@
+"""The home page of operators and of users, and the search box."""
+
+from playwright.sync_api import expect
+from support.harness.clients.browser import unique
+
+
+def test_operator_sees_an_expiring_ca_and_a_user_sees_only_usable_credentials(open_tab, api):
+    tenant = unique("tenant")
+    api.write(f"sys/namespaces/{tenant}")
+    api.write(f"{tenant}/sys/mounts/ca", type="pki")
+    api.write(f"{tenant}/ca/root/generate/internal", common_name="<b>Root", key_type="ec", ttl="120h")
+    api.write_many([f"{tenant}/ca/roles/{name}" for name in ("web", "web-admin", "mail")], allow_any_name=True)
+    tab = open_tab(bypass_csp=True)
+    tab.log_in(api.token, f"?namespace={tenant}")
+    expect(tab.page.locator(".home-findings li")).to_contain_text(["A CA expires in 5 days", "<b>Root"])
+    expect(tab.page.locator("main")).not_to_contain_text("audit device")
+    tab.go("")
+    tab.expect_text("Production checklist")
+    tab.expect_text("Show as a table")
+    tab.check_accessibility()
+
+    rules = {"issue/web*": "update", "issue/web-admin": "deny", "sign/mail": "read", "roles/": "list"}
+    policy = "\n".join(f'path "ca/{path}" {{ capabilities = ["{name}"] }}' for path, name in rules.items())
+    api.write(f"{tenant}/sys/policies/acl/web", policy=policy)
+    tab.switch_token(api.write(f"{tenant}/auth/token/create", policies=["web"])["auth"]["client_token"])
+    expect(tab.page.locator("section", has_text="Your credentials").locator("code")).to_have_text(["ca/issue/web"])
+    expect(tab.page.locator("main")).not_to_contain_text("Needs attention")
+
+
+def test_search_box_finds_each_kind_of_item_and_works_with_the_keyboard(open_tab, api):
+    word, mount = unique("needle"), api.mount("kv-v2")
+    api.write(f"{mount}/metadata/%3Cb%3E{word}", custom_metadata={"owner": word})
+    api.write(f"sys/policies/acl/{word}", policy="# empty")
+    api.write("identity/entity", name=f"{word}-ann")
+    api.write(f"auth/token/roles/{word}-ci")
+    tab = open_tab(bypass_csp=True)
+    tab.log_in(api.token, "sys/policies/acl/root")
+    box, results = tab.page.get_by_role("combobox", name="Search"), tab.page.get_by_role("listbox", name="Results")
+    for text, group, name in [
+        ("explain", "Pages", "Explain access"),
+        (mount, "Mounts", mount),
+        (f"owner={word}", "Secrets", f"{mount}/<b>{word}"),
+        ("shop.example.com", "Certificates", "shop.example.com"),
+        (word, "People", f"{word}-ann"),
+    ]:
+        box.fill(text)
+        expect(results.get_by_role("group", name=group)).to_contain_text(name)
+    expect(results.get_by_role("option")).to_contain_text([f"<b>{word}", word, "-ann", "-ci", "All secrets"])
+    tab.check_accessibility()
+    box.press("Escape")
+    expect(box).to_have_attribute("aria-expanded", "false")
+    box.press("ArrowDown")
+    expect(results.get_by_role("option")).to_have_count(5)
+    for key in ("ArrowDown", "ArrowDown", "Enter"):
+        box.press(key)
+    tab.expect_title(word)
+    expect(box).to_have_value("")
+
+    tab.switch_token(api.create_token("# nothing"))
+    box.fill(word)
+    expect(tab.page.get_by_role("search")).to_contain_text("0 results")
