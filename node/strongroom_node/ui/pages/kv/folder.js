@@ -76,7 +76,7 @@ export async function openFolder({ mount, signal }, folder) {
 	return () =>
 		Page(
 			{ ...header, actions: [header.actions, Create("primary")], requests: () => [buildList(folder)] },
-			names(),
+			h("div", { class: "stack kv-folder" }, names()),
 			selection?.size > 0 && SelectionBar(folder, selection, actions),
 		);
 }
