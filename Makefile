@@ -147,8 +147,12 @@ interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (ne
 	@$(BIN)/pytest -n 2 --dist worksteal -rs $(ARGS) $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`))
 
 .PHONY: ui
-ui: $(READY) ## Test the web UI in a browser (needs Chromium); `make lint-ui` checks its JavaScript
+ui: $(READY) ## Test the web UI in a browser (needs Chromium); see also `make lint-ui` and `make screenshot`
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/ui
+
+.PHONY: screenshot
+screenshot: $(READY)
+	@PYTHONPATH=tests $(BIN)/python docs/screenshot.py $(ARGS)
 
 .PHONY: promises
 promises: $(READY) ## Check the interfaces and stored data of earlier releases (needs ../shared/promises, or SHARED=directory)

@@ -1,28 +1,163 @@
-"""Take the screenshot of the web UI that the README shows (`PYTHONPATH=tests python docs/screenshot.py`)."""
+"""Render the web UI with sample data, light and dark, for desktop and phone. Run with `make screenshot`."""
 
+import argparse
+import html
+import re
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
+from playwright.sync_api import Browser, Route
 from support.harness.clients.browser import API, Tab, running_chromium
-from support.samples.ui import create_sample
-from support.servers.server import running_dev
+from support.harness.clusters.cluster import running_cluster
+from support.samples.ui_showcase import create_showcase, fill_series
 
-IMAGE = Path(__file__).with_name("web-ui.png")
+DOCS = Path(__file__).parent
+OUTPUT = DOCS.parent / "build" / "screenshots"
+VIEWPORTS = {"desktop": (1280, 800), "phone": (360, 740)}
+SCHEMES = ("light", "dark")
+SHEET_LAYOUTS = {"desktop": (3, 3), "phone": (6, 2)}
+"""Columns and rows, so that the text on a contact sheet stays legible."""
+
+README_IMAGES = {"home": "", "compare": "secret/shop/?view=compare"}
+SETTLE_MS = 400
+"""Sections load after their page. A page is complete when none is busy after this time."""
+
+_LIST_ROUTES = """async () => {
+  const { PAGES, isAvailable } = await import("/ui/pages/registry.js");
+  return PAGES.filter((page) => isAvailable(page.id)).flatMap((page) =>
+    [page.path, ...(page.examples ?? [])].filter((route) => route !== undefined).map((route) => [page.id, route]));
+}"""
+
+
+@dataclass(frozen=True)
+class Scene:
+    """A route, and the steps that lead to a state of its page."""
+
+    name: str
+    route: str
+    prepare: Callable[[Tab], object] = lambda _tab: None
+    is_developer: bool = False
+
+
+def _review_narrower_policy(tab: Tab) -> None:
+    tab.fill("Rules", tab.page.get_by_label("Rules").input_value().replace("data/team/*", "data/team/stripe", 1))
+    tab.click("Review changes")
+    tab.page.wait_for_selector("dialog")
+
+
+_FURTHER_SCENES = (
+    Scene("policies-builder", "sys/policies/acl/team?view=edit", lambda tab: tab.fill("Path", "secret/shop/")),
+    Scene("policies-review", "sys/policies/acl/team?view=edit", _review_narrower_policy),
+    Scene("kv-folder", "secret/team/"),
+    Scene("search-box", "sys/policies/acl/", lambda tab: tab.page.get_by_label("Search or go").fill("orders")),
+    Scene("home-developer", "", is_developer=True),
+)
+
+
+def _serve_series(route: Route) -> None:
+    body = route.fetch().json()
+    fill_series(body["data"]["series"])
+    route.fulfill(json=body)
+
+
+def _open_tab(browser: Browser, api: API) -> Tab:
+    tab = Tab(browser.new_context(reduced_motion="reduce"), api.address)
+    tab.page.route("**/v1/sys/usage/requests*", _serve_series)
+    tab.log_in(api.token, "sys/policies/acl/default")
+    return tab
+
+
+def _show(tab: Tab, scene: Scene) -> None:
+    tab.page.evaluate("import('/ui/components/dialog.js').then((dialogs) => dialogs.closeDialog())")
+    tab.page.get_by_label("Search or go").fill("")
+    tab.page.evaluate("document.activeElement.blur()")
+    tab.go(scene.route)
+    scene.prepare(tab)
+    tab.page.mouse.move(0, 0)
+    tab.page.wait_for_timeout(SETTLE_MS)
+    tab.page.wait_for_selector("body:not(:has([aria-busy=true]))")
+
+
+def _list_scenes(tab: Tab) -> Iterator[Scene]:
+    for page_id, route in tab.page.evaluate(_LIST_ROUTES):
+        yield Scene(re.sub(r"\W+", "-", f"{page_id} {route}").strip("-"), route)
+    yield from _FURTHER_SCENES
+
+
+def _capture(tab: Tab, name: str) -> None:
+    for device, (width, height) in reversed(VIEWPORTS.items()):
+        tab.page.set_viewport_size({"width": width, "height": height})
+        for scheme in reversed(SCHEMES):
+            tab.page.emulate_media(color_scheme="dark" if scheme == "dark" else "light")
+            tab.page.screenshot(path=OUTPUT / f"{device}-{scheme}" / f"{name}.png", full_page=True)
+
+
+def _write_contact_sheets(browser: Browser) -> None:
+    page = browser.new_page(viewport={"width": 1920, "height": 400})
+    for directory in sorted(OUTPUT.glob("*-*/")):
+        device = directory.name.partition("-")[0]
+        (columns, rows), (width, height) = SHEET_LAYOUTS[device], VIEWPORTS[device]
+        images = sorted(directory.glob("*.png"))
+        for number, start in enumerate(range(0, len(images), columns * rows), 1):
+            figures = "".join(
+                f'<div>{html.escape(image.stem)}<img src="{directory.name}/{image.name}"></div>'
+                for image in images[start : start + columns * rows]
+            )
+            sheet = OUTPUT / f"sheet-{directory.name}-{number}.html"
+            sheet.write_text(
+                "<!doctype html><style>body { display: grid; gap: 12px;"
+                f" grid-template-columns: repeat({columns}, minmax(0, 1fr));"
+                " background: #ccc; font: 13px sans-serif; white-space: nowrap } div { overflow: hidden }"
+                f" img {{ display: block; width: 100%; aspect-ratio: {width} / {height}; object-fit: cover;"
+                f" object-position: top }}</style>{figures}"
+            )
+            page.goto(sheet.as_uri())
+            page.screenshot(path=sheet.with_suffix(".png"), full_page=True)
+            sheet.unlink()
+
+
+def _write_readme_images(tab: Tab) -> None:
+    tab.page.set_viewport_size({"width": 1200, "height": 720})
+    for name, route in README_IMAGES.items():
+        _show(tab, Scene(name, route))
+        tab.page.screenshot(path=DOCS / "images" / f"{name}.png")
 
 
 def main() -> None:
-    """Start a dev server with sample data, and capture the history of a secret after a change."""
-    with running_dev() as server, running_chromium() as browser:
-        create_sample(API(server.address, server.token))
-        tab = Tab(browser.new_context(viewport={"width": 1280, "height": 800}), server.address)
-        tab.log_in(server.token, "secret/team/db?view=edit")
-        tab.fill("Value 1", "db-2.internal")
-        tab.click("Review changes")
-        tab.click("Save")
-        tab.click("History")
-        tab.click("Compare")
-        tab.click("Reveal values")
-        tab.page.mouse.move(0, 0)
-        tab.page.screenshot(path=IMAGE)
+    """Start three nodes with sample data, and capture the selected pages."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("prefixes", nargs="*", help="capture only the pages whose ID starts with one of these")
+    parser.add_argument("--readme", action="store_true", help="renew only the two images in docs/images")
+    options = parser.parse_args()
+    prefixes = tuple(options.prefixes or [""])
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        running_cluster(Path(directory), extra=f'ui = true\naudit_file_dirs = ["{directory}"]\n') as cluster,
+        running_chromium() as browser,
+    ):
+        administrator, developer = create_showcase(API(cluster.leader().address, cluster.token), Path(directory))
+        tab = _open_tab(browser, administrator)
+        if options.readme:
+            _write_readme_images(tab)
+            return
+        shutil.rmtree(OUTPUT, ignore_errors=True)
+        for scene in _list_scenes(tab):
+            if scene.name.startswith(prefixes):
+                sys.stderr.write(f"{scene.name}\n")
+                scene_tab = _open_tab(browser, developer) if scene.is_developer else tab
+                _show(scene_tab, scene)
+                _capture(scene_tab, scene.name)
+        if "login".startswith(prefixes):
+            tab = Tab(browser.new_context(), administrator.address)
+            tab.load()
+            tab.page.wait_for_selector("form")
+            _capture(tab, "login")
+        _write_contact_sheets(browser)
+    sys.stderr.write(f"The images and their contact sheets are in {OUTPUT}\n")
 
 
 if __name__ == "__main__":
