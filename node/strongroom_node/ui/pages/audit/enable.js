@@ -19,7 +19,7 @@ export const TYPES = {
 		help: "Each node writes its own file, in a directory that its audit_file_dirs setting allows.",
 	},
 	socket: { title: "Socket", option: "address", label: "Address", placeholder: "logs.example.com:9090" },
-	http: { title: "HTTP", option: "uri", label: "URI", placeholder: "https://logs.example.com/audit" },
+	http: { title: "HTTP", option: "uri", label: "URI", help: "The HTTP or HTTPS address of your log collector." },
 	syslog: { title: "Syslog", option: "facility", label: "Facility", placeholder: "AUTH", required: false },
 };
 

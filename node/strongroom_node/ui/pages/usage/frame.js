@@ -42,10 +42,11 @@ export const buildRequest = (report, query, label = `Report the ${report}`) => (
 	sudo: true,
 });
 
-// The start of counting is only a note, because it appears for up to 30 days.
-function Warning(warning) {
+// The start of counting is only a note, because it appears for up to 30 days. For stale secrets it decides the result.
+function Warning(warning, page) {
 	const text = warning.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/, formatTime);
-	return /^(Counting began|No census)/.test(text) ? h("p", { class: "help" }, text) : Notice("warning", text);
+	const isNote = /^(Counting began|No census)/.test(text) && page.path !== `${BASE}stale`;
+	return isNote ? h("p", { class: "help" }, text) : Notice("warning", text);
 }
 
 /**
@@ -71,5 +72,9 @@ export function Report(page, { period, requests, warnings, listRows }, ...conten
 			Options(period.choices),
 		),
 	];
-	return Page({ title: "Usage", tabs, actions, requests: () => requests }, content, warnings?.map(Warning));
+	return Page(
+		{ title: "Usage", tabs, actions, requests: () => requests },
+		content,
+		warnings?.map((warning) => Warning(warning, page)),
+	);
 }
