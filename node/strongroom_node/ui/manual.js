@@ -35,7 +35,7 @@ const BY_PAGE = {
 	share: "operations/web-ui",
 	sites: "operations/site-failover",
 	sync: "reference/secret-sync",
-	takeover: "reference/takeover",
+	takeover: "moving#the-hold",
 	tools: "reference/api/sys",
 	transit: "reference/engines/transit",
 	usage: "operations/usage-tools",

@@ -14,6 +14,8 @@ import { h } from "../../render.js";
 import { isSealed, refreshSeal, session, sessionEvents } from "../../session.js";
 
 const SHARES_MAX = 255;
+const PGP_FLAGS = "-key-shares=3 -key-threshold=2 \\\n  -pgp-keys=a.asc,b.asc,c.asc";
+const RECOVERY_PGP_FLAGS = "-recovery-shares=3 -recovery-threshold=2 \\\n  -recovery-pgp-keys=a.asc,b.asc,c.asc";
 
 const isShamir = () => session.seal.type === "shamir";
 const listSteps = () => ["Initialize", "Save the keys", isShamir() ? "Unseal" : "Log in"];
@@ -60,12 +62,12 @@ function Form(state, once) {
 				...count,
 				max: state.shares,
 				help: isShamir()
-					? "So many key holders must unseal each node after every start."
-					: "So many key holders can generate a root token. The node unseals itself.",
+					? "This many key holders must unseal each node after every start."
+					: "This many key holders can generate a root token. The node unseals itself.",
 			}),
 		),
 		h("p", { class: "help" }, "You will see all shares. To encrypt each one for its holder, use the CLI:"),
-		CodeBlock(`strongroom operator init -${isShamir() ? "" : "recovery-"}pgp-keys=a.asc,b.asc,…`, "command"),
+		CodeBlock(`strongroom operator init ${isShamir() ? PGP_FLAGS : RECOVERY_PGP_FLAGS}`, "command"),
 	);
 }
 
