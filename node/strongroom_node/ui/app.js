@@ -12,6 +12,7 @@ const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
 const [, issuerNamespace, provider] =
 	vaultPath?.match(/^(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/authorize$/) ?? [];
 let view = () => null;
+let hadSession = false;
 let controller = new AbortController();
 
 async function openScreen(signal) {
@@ -29,7 +30,9 @@ async function switchScreen() {
 	if (session.isScreenPinned) return;
 	controller.abort();
 	const { signal } = (controller = new AbortController());
-	if (!session.token) view = () => null; // no page stays visible after a logout while the next screen loads
+	// The previous session's page must not stay visible while the next screen loads.
+	if (hadSession) view = () => null;
+	hadSession = Boolean(session.token);
 	redraw();
 	const opened = await openScreen(signal);
 	if (!signal.aborted) view = opened;
