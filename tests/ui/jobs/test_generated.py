@@ -4,7 +4,7 @@ import re
 
 import pytest
 from playwright.sync_api import expect
-from support.harness.clients.browser import is_full_run, unique
+from support.harness.clients.browser import is_full_run, limit_cases, unique
 from support.samples.ui_items import ITEMS
 
 from strongroom_node.auth import registry as auth_registry
@@ -189,3 +189,15 @@ def test_picker_and_lists_find_one_of_many_entities_and_certificates(user, job_a
         expect(main.locator("tbody tr")).to_have_count(50)
         user.type("Filter", wanted)
         expect(main.locator("tbody a")).to_have_text([wanted])
+
+
+@pytest.mark.parametrize("capabilities", limit_cases(['"list", "read"', '"list"', '"read"'], 1))
+def test_handwritten_engine_pages_offer_a_reader_no_change(tab, api, capabilities):
+    prefixes = ("pki", "database", "transit", "sys/external-keys")
+    rules = "".join(f'path "{prefix}/*" {{ capabilities = [{capabilities}] }}\n' for prefix in prefixes)
+    tab.switch_token(api.create_token(rules))
+    items = ["transit/keys/orders", "sys/external-keys/configs/hsm"] if "read" in capabilities else []
+    for route in ["pki/", "pki/issuers/", "database/", "transit/", *items]:
+        tab.go(route)  # a denied request is a console error, which fails the test
+        buttons = set(tab.page.locator("main .button:not(.square)").all_inner_texts())
+        assert buttons <= {"Copy as", "Details", "Get credentials", "All operations"}, route
