@@ -16,7 +16,8 @@ KINDS = [
 ]
 MOUNTS = [f"{kind}/" for kind in (*KINDS, "identity", "auth/token", "sys")]
 POOR_LABEL = re.compile(r"[{_]|^Submit$|^Run$|^Done\.?$|more options$|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-BUILT_IN_NAME = re.compile(r"\ballow_all$")  # an item's name is shown as clients and the CLI must spell it
+# A built-in item's name and a breadcrumb's path are shown as the CLI must spell them.
+API_SPELLING = re.compile(r"\ballow_all$|^transit/wrapping_key$")
 # The titles, buttons and field labels of a mount's pages, without drawing them, which takes much longer.
 LIST_LABELS = """async (mount) => {
   const { describeMount, listRelated, listTopLevel } = await import("/ui/openapi.js");
@@ -96,7 +97,7 @@ def test_titles_and_labels_are_words_on_every_generated_page(user, namespace):
     pages = crawl(user, namespace)
     assert f"#ssh/roles/app?namespace={namespace}&view=all&edit=true" in pages
     labels = {(route, label) for route, page in pages.items() for label in page["labels"]}
-    assert not {(route, label) for route, label in labels if POOR_LABEL.search(BUILT_IN_NAME.sub("", label))}
+    assert not {(route, label) for route, label in labels if POOR_LABEL.search(API_SPELLING.sub("", label))}
     assert not {route: page["cards"] for route, page in pages.items() if len({*page["cards"]}) < len(page["cards"])}
 
 

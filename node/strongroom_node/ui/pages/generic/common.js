@@ -8,12 +8,14 @@ import { h } from "../../render.js";
 import { session } from "../../session.js";
 import { buildQuery, link } from "./routes.js";
 
-export function buildCrumbs({ mount, path, endpoints }) {
+export function buildCrumbs({ mount, path, endpoints, endpoint: current }) {
 	const findTarget = (prefix) => {
-		const endpoint = matchEndpoint(endpoints, prefix)?.endpoint;
+		const { endpoint, values } = matchEndpoint(endpoints, prefix) ?? {};
 		if (prefix === path) return null;
 		if (endpoint?.canList) return prefix;
-		return endpoint?.type === "item" ? prefix.replace(/\/$/, "") : null;
+		// `issuer/a/sign/` leads to an action, although it could be an issuer with a slash in its name.
+		const isBelowItem = endpoint !== current && Object.values(values ?? {}).some((value) => value.includes("/"));
+		return endpoint?.type === "item" && !isBelowItem ? prefix.replace(/\/$/, "") : null;
 	};
 	return splitCrumbs(mount.path, path.replace(/\{.*/, "")).map(([text, prefix], index) => [
 		text,
