@@ -24,7 +24,7 @@ const BY_PAGE = {
 	identity: "reference/engines/identity",
 	kv: "reference/engines/kv",
 	leases: "operations/usage-tools#which-application-holds-these-leases",
-	mfa: "tutorials/single-sign-on",
+	mfa: "reference/engines/identity#login-mfa",
 	"mount-settings": "operations/web-ui",
 	namespaces: "reference/namespaces",
 	people: "reference/engines/identity",
