@@ -77,7 +77,7 @@ lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	$(UV) export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
 	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
 	$(UV) export --quiet --frozen --all-groups --no-group site $(EXPORT) --output-file requirements/dev.lock
-	.cache/uv/bin/uv export --quiet --frozen --only-group site $(EXPORT) --output-file requirements/site.lock
+	$(UV) export --quiet --frozen --only-group site $(EXPORT) --output-file requirements/site.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
 
@@ -159,7 +159,7 @@ promises: $(READY) ## Check the interfaces and stored data of earlier releases (
 	@$(BIN)/python tests/compat/promises.py "$(SHARED)/promises"
 
 .PHONY: release
-release: $(READY) $(UV) ## Build the wheels, an SBOM and checksums in dist; VERSION=x.y.z declares and records a new release
+release: $(READY) $(UV) site ## Build the wheels, an SBOM and checksums in dist; VERSION=x.y.z declares and records a new release
 	@$(BIN)/python build_release.py --uv $(UV) $(VERSION)
 
 # --- Faults and simulations
