@@ -132,9 +132,10 @@ def test_the_server_can_forbid_storing_the_token(open_tab, api):
 def test_revoked_token_redirects_to_the_login_page(tab, api):
     token = api.create_token('path "secret/*" { capabilities = ["list"] }')
     tab.switch_token(token)
-    api.write("auth/token/revoke", token=token)
     tab.allow("status of 403")
-    tab.page.get_by_role("link", name="secret", exact=True).click()
+    api.write("auth/token/revoke", token=token)
+    # Not a click: a late request of the home page may already have ended the session, and removed the link.
+    tab.page.evaluate("location.hash = 'secret/'")
     expect(tab.page.locator("main")).to_contain_text("expired or was revoked")
 
 
