@@ -73,6 +73,7 @@ class RaftTimings:
             heartbeat_seconds=self.heartbeat_seconds * factor,
             quorum_seconds_max=self.quorum_seconds_max * factor,
             transfer_seconds_max=self.transfer_seconds_max * factor,
+            read_seconds_max=max(self.read_seconds_max, self.election_seconds_max * factor),
         )
 
 

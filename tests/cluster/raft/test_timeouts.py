@@ -14,6 +14,12 @@ def test_performance_multiplier_scales_election_and_heartbeat_timings() -> None:
             RaftTimings().scaled(multiplier)
 
 
+@pytest.mark.parametrize("multiplier", range(11))
+def test_every_performance_multiplier_lets_a_read_wait_for_an_election(multiplier: int) -> None:
+    timings = RaftTimings().scaled(multiplier)
+    assert timings.read_seconds_max >= timings.election_seconds_max
+
+
 @pytest.mark.parametrize(
     "overrides",
     [
