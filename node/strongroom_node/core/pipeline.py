@@ -4,13 +4,13 @@ from collections.abc import Awaitable
 from typing import Any, Protocol
 
 from strongroom_node.core.components import Components
+from strongroom_node.core.conditions import ConditionChecker
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
-from strongroom_node.core.step_up import require_step_up_mfa
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import (
@@ -66,6 +66,7 @@ class Pipeline:
         self._boundary = boundary
         self._is_tenant = not components.namespace.is_root
         self._require_active = node.require_active
+        self._conditions = ConditionChecker(components, node.require_active)
         self._check_quotas = node.quotas.check
 
     async def handle(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
@@ -227,9 +228,7 @@ class Pipeline:
         )
         needs_sudo = declaration is not None and declaration.sudo
         request.is_allowed = decision.allowed and (decision.sudo or not needs_sudo)
-        if not request.is_allowed and not await self._meet_conditions(
-            request, decision, validated_mfa, needs_sudo=needs_sudo
-        ):
+        if not request.is_allowed and not await self._conditions.admit(request, decision, validated_mfa):
             await self._validate_mfa_and_authorize(request, route, decision.mfa_methods)
             return
         request.granting_policies = decision.granting_policies
@@ -241,32 +240,11 @@ class Pipeline:
         if route is None:
             raise build_no_route_error(request.path)
 
-    async def _meet_conditions(
-        self, request: Request, decision: Decision, validated_mfa: tuple[str, ...], *, needs_sudo: bool
-    ) -> bool:
-        """Admit a request that only lacks approval, and return False if it still needs MFA. Raises PermissionDenied."""
-        if not decision.is_conditional or (needs_sudo and not decision.sudo):
-            raise PolicyDenied
-        approvals = self._components.approvals
-        if decision.control_groups:
-            approvals.admit(request, decision)  # may deny here what an older active node would allow
-            await self._require_active()  # before the request is audited, or an MFA passcode is used up
-        lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
-        # A rebuilt response only reports a write that has committed, for which the passcode was used up.
-        if lacks_mfa and not request.written and not approvals.has_passed_mfa(request, decision):
-            if validated_mfa:  # the policies changed during the validation, which has used up the passcodes
-                raise PolicyDenied
-            return False
-        request.met_conditions = decision.conditions
-        request.is_allowed = True
-        return True
-
     async def _validate_mfa_and_authorize(
         self, request: Request, route: Route | None, methods: tuple[str, ...]
     ) -> None:
         """Validate the second factors, and repeat the checks that a push may have outdated: it can take a minute."""
-        await self._require_active()  # only the active node can record the attempt
-        await require_step_up_mfa(self._components, request, methods)
+        await self._conditions.require_step_up_mfa(request, methods)
         self._authenticate(request)
         if request.operation is Operation.CREATE:
             request.operation = _UPDATE

@@ -1,0 +1,56 @@
+"""The conditions under which a policy allows a request: a control group's approval, and step-up MFA."""
+
+from collections.abc import Awaitable, Callable, Iterable
+
+from strongroom_node.core.components import Components
+from strongroom_node.identity.mfa.factors import parse_request_headers
+from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator
+from strongroom_node.identity.mfa.services.service import ServiceEnvironment
+from strongroom_node.policy.permission import Decision
+from strongroom_node.sdk.errors import PermissionDenied, PolicyDenied
+from strongroom_node.sdk.request import Request
+
+
+class ConditionChecker:
+    """Checks the requests of one namespace that their policies do not allow unconditionally."""
+
+    def __init__(self, components: Components, require_active: Callable[[], Awaitable[None]]) -> None:
+        self._components = components
+        self._require_active = require_active
+
+    async def admit(self, request: Request, decision: Decision, validated_mfa: tuple[str, ...]) -> bool:
+        """Admit a request that only lacks approval, and return False if it still needs MFA. Raises PermissionDenied."""
+        needs_sudo = request.declaration is not None and request.declaration.sudo
+        if not decision.is_conditional or (needs_sudo and not decision.sudo):
+            raise PolicyDenied
+        approvals = self._components.approvals
+        if decision.control_groups:
+            approvals.admit(request, decision)  # may deny here what an older active node would allow
+            await self._require_active()  # before the request is audited, or an MFA passcode is used up
+        lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
+        # A rebuilt response only reports a write that has committed, for which the passcode was used up.
+        if lacks_mfa and not request.written and not approvals.has_passed_mfa(request, decision):
+            if validated_mfa:  # the policies changed during the validation, which has used up the passcodes
+                raise PolicyDenied
+            return False
+        request.met_conditions = decision.conditions
+        request.is_allowed = True
+        return True
+
+    async def require_step_up_mfa(self, request: Request, method_names: Iterable[str]) -> None:
+        """Validate the request's `X-Vault-MFA` for every method. Raises PermissionDenied or NotActive.
+
+        The methods are those of the token's home, which holds the entity's secrets and used passcodes. A login and a
+        request therefore cannot use the same passcode.
+        """
+        await self._require_active()  # only the active node can record the attempt
+        entry = request.auth
+        if entry is None:
+            raise PermissionDenied
+        identity = self._components.acl_resolver.get_identity_store(entry)
+        context = identity.get_template_context(entry.entity_id) if entry.entity_id else None
+        if context is None:
+            raise PermissionDenied("permission denied: this path requires MFA, which needs a token with an entity")
+        validator = MFAValidator(identity.mfa, ServiceEnvironment(now=self._components.now))
+        user = LoginUser(context, request.remote_address)
+        await validator.validate_all(method_names, user, parse_request_headers(request.headers))
