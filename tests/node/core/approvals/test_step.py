@@ -337,7 +337,7 @@ async def test_approval_that_is_lost_during_the_unwrap_does_not_count(team, monk
         await team.set_members("carol")
 
     await team.policy("gated", team.build_rule(approvals=1))
-    monkeypatch.setattr(team.node.core.namespaces.root.pipeline, "_require_active", remove_approver)
+    monkeypatch.setattr(team.node.core.namespaces.root.pipeline._conditions, "_require_active", remove_approver)
     with pytest.raises(BadRequest, match="needs further approval"):
         await team.unwrap(pending)
 
