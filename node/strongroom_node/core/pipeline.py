@@ -8,6 +8,7 @@ from strongroom_node.core.conditions import ConditionChecker
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts.response_headers import filter_response_headers
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
@@ -32,7 +33,7 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
-from strongroom_node.sdk.response import APPROVAL_HEADER, WARNING_HEADER, EncodedResponse, Response
+from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_storage.errors import NotActive
 
@@ -345,7 +346,7 @@ class Pipeline:
     async def _finish(self, request: Request, route: Route, response: Response) -> Response:
         components = self._components
         if not route.type.built_in_mount_only:
-            _filter_response_headers(response, route.mount.config.allowed_response_headers)
+            filter_response_headers(response, route)
         if response.login is not None:
             await self._logins.complete_login(request, route, response)
         if response.secret is not None and not response.secret.lease_id:
@@ -357,22 +358,6 @@ class Pipeline:
             info = await components.wrapping.wrap(request, response)
             return Response(wrap_info=info, warnings=response.warnings)
         return response
-
-
-def _filter_response_headers(response: Response, allowed: tuple[str, ...]) -> None:
-    """Remove the response headers that the mount does not allow. Last-Modified and our own always pass."""
-    names = {
-        WARNING_HEADER.lower(),
-        APPROVAL_HEADER.lower(),
-        "last-modified",
-        "x-frame-options",
-        *(name.lower() for name in allowed),
-    }
-    headers = response.headers
-    if (raw := response.raw) is not None and raw.headers:
-        headers = {**raw.headers, **headers}
-        response.raw = EncodedResponse(raw.status, raw.body, raw.content_type)
-    response.headers = {name: value for name, value in headers.items() if name.lower() in names}
 
 
 def _require_and_truncate_list(data: dict[str, Any], limit: int) -> None:

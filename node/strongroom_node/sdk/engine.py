@@ -136,6 +136,8 @@ class EngineType:
     has_stateless_login: bool = False
     """Whether a login only verifies a credential, with no lockout or replay protection, so that any node may handle it
     for inline authentication."""
+    response_headers: tuple[str, ...] = ()
+    """The headers that its responses need, which pass without the mount's `allowed_response_headers`."""
 
     @property
     def has_external_secrets(self) -> bool:

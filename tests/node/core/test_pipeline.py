@@ -342,6 +342,18 @@ async def test_only_configured_request_and_response_headers_pass_through(node):
     assert (response.headers, response.raw) == ({"Location": "/x"}, EncodedResponse(200, b"x"))
 
 
+@pytest.mark.parametrize(("declared", "expected"), [((), {}), (("x-frame-options",), {"X-Frame-Options": "DENY"})])
+async def test_response_header_passes_without_tuning_only_if_the_engine_type_declares_it(node, declared, expected):
+    async def read_page(engine, request):
+        return Response(data={}, headers={"X-Frame-Options": "DENY"})
+
+    paths = (Path("page", read=read_page),)
+    engine_type = EngineType(name="pages", summary="", create=Engine, paths=paths, response_headers=declared)
+    node.core.components.plugins.register(engine_type)
+    await node.request("update", "sys/mounts/p", type="pages")
+    assert (await node.request("read", "p/page")).headers == expected
+
+
 @pytest.fixture
 async def leased(node):
     async def do_nothing():

@@ -1,6 +1,6 @@
 """The JWT/OIDC auth method, mounted as `jwt` or `oidc`: log in with a signed JWT or through an OIDC provider."""
 
-from strongroom_node.auth.jwt import config, login, oidc, roles
+from strongroom_node.auth.jwt import config, login, oidc, pages, roles
 from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.sdk.engine import EngineType
 
@@ -12,6 +12,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login",
     has_stateless_login=True,
+    response_headers=tuple(pages.HEADERS),
     get_login_role=oidc.resolve_login_role,
     renew_login=login.renew,
     periodic=oidc.run_periodic_cleanup,

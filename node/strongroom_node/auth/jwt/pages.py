@@ -10,7 +10,7 @@ _HEAD: Final = (
     '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="referrer" content="no-referrer">'
     '<meta name="viewport" content="width=device-width"><title>Login</title>'
 )
-_HEADERS: Final = {"X-Frame-Options": "DENY"}
+HEADERS: Final = {"X-Frame-Options": "DENY"}
 """In a frame, another site could trick the user into a click on the confirmation."""
 
 
@@ -35,4 +35,4 @@ def build_confirmation_page(role: str, address: str, method: str, fields: Mappin
 
 def _build_page(status: int, body: str) -> Response:
     encoded = f"{_HEAD}{body}\n".encode(errors="replace")
-    return Response(raw=EncodedResponse(status, encoded, "text/html; charset=utf-8", _HEADERS))
+    return Response(raw=EncodedResponse(status, encoded, "text/html; charset=utf-8", HEADERS))
