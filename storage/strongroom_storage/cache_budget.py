@@ -10,14 +10,17 @@ TENANT_SHARE: Final = 0.25
 _EntryID: TypeAlias = tuple[int, Hashable]
 """The identity of a cache, and a key in it."""
 
+_Entry: TypeAlias = tuple[dict[Any, Any], int, str]
+"""The cache that holds an entry, the entry's size, and its tenant."""
+
 
 class _Account:
-    """Cache entries in the order of their insertion, each with its cache, size and tenant."""
+    """Cache entries in the order of their insertion."""
 
     __slots__ = ("entries", "size_bytes")
 
     def __init__(self) -> None:
-        self.entries: OrderedDict[_EntryID, tuple[dict[Any, Any], int, str]] = OrderedDict()
+        self.entries: OrderedDict[_EntryID, _Entry] = OrderedDict()
         self.size_bytes = 0
 
 
@@ -48,23 +51,26 @@ class CacheBudget:
         """
         entry_id = id(cache), key
         self._release(entry_id)
-        share = int(self.bytes_max * TENANT_SHARE) if tenant else self.bytes_max
-        size_bytes = min(size_bytes, share)
-        accounts: tuple[_Account, ...] = (self._root,)
         if tenant:
-            accounts = self._by_tenant.get(tenant) or _Account(), self._all_tenants
-        for account, limit in zip(accounts, (share, self.bytes_max), strict=False):
-            while account.size_bytes + size_bytes > limit:
-                oldest_id, (oldest_cache, _, _) = next(iter(account.entries.items()))
-                oldest_cache.pop(oldest_id[1], None)
-                self._release(oldest_id)
+            share = int(self.bytes_max * TENANT_SHARE)
+            entry = cache, min(size_bytes, share), tenant
+            account = self._by_tenant.get(tenant) or _Account()
+            self._charge(account, share, entry_id, entry)
+            self._charge(self._all_tenants, self.bytes_max, entry_id, entry)
+            self._by_tenant[tenant] = account
+        else:
+            self._charge(self._root, self.bytes_max, entry_id, (cache, min(size_bytes, self.bytes_max), ""))
         cache[key] = value
-        entry = cache, size_bytes, tenant
-        for account in accounts:
-            account.entries[entry_id] = entry
-            account.size_bytes += size_bytes
-        if tenant:
-            self._by_tenant[tenant] = accounts[0]
+
+    def _charge(self, account: _Account, limit: int, entry_id: _EntryID, entry: _Entry) -> None:
+        """Count an entry in an account, after evicting the oldest entries that leave no room for it."""
+        size_bytes = entry[1]
+        while account.size_bytes + size_bytes > limit:
+            oldest_id, (oldest_cache, _, _) = next(iter(account.entries.items()))
+            oldest_cache.pop(oldest_id[1], None)
+            self._release(oldest_id)
+        account.entries[entry_id] = entry
+        account.size_bytes += size_bytes
 
     def _release(self, entry_id: _EntryID) -> None:
         """Stop counting an entry, if it is counted."""

@@ -94,9 +94,10 @@ class Pipeline:
             self._authenticate(request)
             if request.unread is not None:
                 await read_body(request)
-            self._resolve_create_or_update(request, route)
-            if declaration is not None and declaration.query_exists is not None:
-                await self._query_create_or_update(request, route)
+            if request.operation is _UPDATE:
+                self._resolve_create_or_update(request, route)
+                if declaration is not None and declaration.query_exists is not None:
+                    await self._query_create_or_update(request, route)
             try:
                 await self._authorize(request, route)
             finally:

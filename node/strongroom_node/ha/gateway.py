@@ -208,7 +208,7 @@ class Gateway:
             active_term = 0
         if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
-        request_writes = self._create_write_tracker(request)
+        request_writes = self._create_tagging_tracker(request) if request.lead else RequestWrites(self._log.era)
         context_token = CURRENT_WRITES.set(request_writes)
         try:
             response = await self._run(request)
@@ -232,13 +232,11 @@ class Gateway:
         request.index = request_writes.index
         return response
 
-    def _create_write_tracker(self, request: Request) -> RequestWrites:
-        """Create the tracker for a request's writes, which are tagged if the forwarding node will look for them."""
-        active_term, era = request.lead, self._log.era
-        return (
-            RequestWrites(era, request=request.id, has_lost_leadership=lambda: self._log.active_term != active_term)
-            if active_term
-            else RequestWrites(era)
+    def _create_tagging_tracker(self, request: Request) -> RequestWrites:
+        """Create a tracker that tags a request's writes, because the forwarding node may look for them."""
+        active_term = request.lead
+        return RequestWrites(
+            self._log.era, request=request.id, has_lost_leadership=lambda: self._log.active_term != active_term
         )
 
     async def _confirm_response(

@@ -11,9 +11,12 @@ from functools import lru_cache
 from typing import Final
 from zlib import crc32
 
+from multidict import istr
+
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed
 
 INDEX_HEADER: Final = "X-Vault-Index"
+_INDEX_KEY: Final = istr(INDEX_HEADER)  # an `istr` is not lowercased again for each lookup
 INCONSISTENT_HEADER: Final = "X-Vault-Inconsistent"
 _CHARACTERS_MAX: Final = 512
 _DIGITS_MAX: Final = 19
@@ -51,7 +54,7 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
 
     Raises BadRequest for a value that Strongroom did not issue, and ForeignIndex for one from another cluster.
     """
-    value = headers.get(INDEX_HEADER)
+    value = headers.get(_INDEX_KEY)
     if value is None:
         return _NO_REQUIRED_INDEX
     try:
