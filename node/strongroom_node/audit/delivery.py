@@ -19,21 +19,31 @@ from strongroom_node.sdk.errors import BadRequest
 _log = structlog.get_logger("audit")
 
 DELIVERY_DELAY_SECONDS: Final = 0.2
-"""The maximum delay between deliveries. Under load, the delay batches many records into one delivery."""
+"""The delay between deliveries under a steady load. A delivery costs more than a request, whatever its size."""
+
+BURST_DELIVERIES: Final = 25
+"""The deliveries after a quiet period that follow each other closely, so that an operator sees a command right away."""
 
 _DELAY_SECONDS_MIN: Final = 0.005
-_DELAY_SECONDS_PER_RECORD: Final = 0.002
-"""Delay added per record of the previous delivery.
-
-Below 500 records per second the delay stays short, so an operator sees a command in the log right away. Above that rate
-it reaches the maximum within a few deliveries.
-"""
 
 RETRY_BACKOFF: Final = Backoff(0.5, 30.0)
 LAGGING_SECONDS: Final = 10.0
 """A device that has been behind for longer is reported as lagging."""
 
 _POSITION_FORMAT: Final = struct.Struct(">QQ")
+
+
+class DeliveryRate:
+    """A leaky bucket that limits deliveries to one per `DELIVERY_DELAY_SECONDS`, after a burst."""
+
+    def __init__(self) -> None:
+        self._empty_at = 0.0
+
+    def record_delivery(self, now: float) -> float:
+        """Count a delivery, and return the delay before the next one."""
+        self._empty_at = max(self._empty_at, now) + DELIVERY_DELAY_SECONDS
+        excess_seconds = self._empty_at - now - BURST_DELIVERIES * DELIVERY_DELAY_SECONDS
+        return min(max(excess_seconds, _DELAY_SECONDS_MIN), DELIVERY_DELAY_SECONDS)
 
 
 class DeviceDelivery:
@@ -59,8 +69,7 @@ class DeviceDelivery:
         self._delivered_event = asyncio.Event()
         self._behind_since: float | None = None
         self._retry_seconds = 0.0
-        self._delivered = 0
-        """The number of records in the last delivery."""
+        self._rate = DeliveryRate()
         self._position_file = os.open(
             spool.directory / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
         )
@@ -134,7 +143,7 @@ class DeviceDelivery:
             self._wake_event.set()
         if self.position >= end:
             self._behind_since = None if is_caught_up else started_at
-            await asyncio.sleep(compute_delay(self._delivered))
+            await asyncio.sleep(self._rate.record_delivery(monotonic()))
 
     async def _back_off_after_failure(self, error: Exception) -> None:
         reason = str(error)[:200]
@@ -152,7 +161,6 @@ class DeviceDelivery:
         lines, position = self._spool.read(self._device, self.position)
         if lines:
             sink.write(lines)
-        self._delivered = len(lines)
         os.pwrite(self._position_file, _POSITION_FORMAT.pack(*position), 0)
         return position
 
@@ -160,8 +168,3 @@ class DeviceDelivery:
         os.close(self._position_file)
         if is_disabled:
             (self._spool.directory / f"{self._device}.fed").unlink(missing_ok=True)
-
-
-def compute_delay(delivered: int) -> float:
-    """Return the delay after a delivery of `delivered` records."""
-    return min(max(delivered * _DELAY_SECONDS_PER_RECORD, _DELAY_SECONDS_MIN), DELIVERY_DELAY_SECONDS)

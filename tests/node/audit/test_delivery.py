@@ -144,13 +144,24 @@ async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
     assert max(lags) < delivery.LAGGING_SECONDS
 
 
-def test_delivery_delay_is_short_when_idle_and_long_under_load():
-    def compute_steady_delay(records_per_second):
-        delay = 0.2
-        for _ in range(20):
-            delay = delivery.compute_delay(round(records_per_second * delay))
-        return delay
+def list_delays(rate, start, interval, count):
+    """Return the delays after `count` deliveries, when a new record is ready `interval` after each at the latest."""
+    now, delays = start, []
+    for _ in range(count):
+        delays.append(rate.record_delivery(now))
+        now += max(delays[-1], interval)
+    return delays
 
-    assert compute_steady_delay(0) == compute_steady_delay(100) == 0.005
-    assert compute_steady_delay(400) < 0.02
-    assert compute_steady_delay(1000) == compute_steady_delay(20_000) == 0.2
+
+@pytest.mark.parametrize("requests_per_second", [10, 100, 20_000])
+def test_steady_load_is_delivered_five_times_a_second_after_a_burst(requests_per_second):
+    delays = list_delays(delivery.DeliveryRate(), 100.0, 1 / requests_per_second, 100)
+    assert set(delays[: delivery.BURST_DELIVERIES]) == {0.005}
+    assert delays[-1] == pytest.approx(0.2)
+    assert max(delays) <= 0.2
+
+
+def test_delivery_is_prompt_again_once_requests_are_rare():
+    rate = delivery.DeliveryRate()
+    list_delays(rate, 100.0, 0.0, 30)
+    assert set(list_delays(rate, 102.0, 1.0, 100)) == {0.005}
