@@ -2,7 +2,7 @@
 
 A segment `%016d.log` starts with a JSON line that holds the latest link of every chain. Each further line is one
 record: the device ID, a space, and the line to deliver. A crash may leave a partial, unacknowledged record at the end,
-which is truncated at the next start.
+which is truncated at the next start. So are the zeros that pad the latest segment (ADR 0066).
 """
 
 import os
@@ -17,7 +17,7 @@ import msgspec
 from strongroom_node.audit import chain
 from strongroom_node.audit.chain import ChainLink
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.files import free_bytes, sync_directory
+from strongroom_storage.files import free_bytes, sync_directory, write_all
 
 SEGMENT_BYTES: Final = 16 << 20
 """Small, so that delivered records are deleted soon; large enough that new files are rare."""
@@ -28,10 +28,17 @@ SPOOL_BYTES_MAX: Final = 4 << 30
 FREE_BYTES_MIN: Final = 256 << 20
 """Disk space that the backlog must leave free, so that the cluster's log can still record a device's removal."""
 
+PADDING_BYTES: Final = 64 << 10
+"""The zeros that follow a small write at the end of a segment, for later writes to overwrite.
+
+A write that does not grow the file syncs no metadata, which halves its CPU time and its latency.
+"""
+
+_PADDED_WRITE_BYTES_MAX: Final = PADDING_BYTES // 4
 _BACKLOG_BYTES: Final = 4 * SEGMENT_BYTES
 _READ_BYTES: Final = 1 << 20
 _SUFFIX: Final = ".log"
-_FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
+_FLAGS: Final = os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 class SpoolPosition(NamedTuple):
@@ -48,7 +55,7 @@ class ChainHead(NamedTuple):
     link: ChainLink = ChainLink()
 
 
-class EncodedRecords(NamedTuple):
+class EncodedRecords(msgspec.Struct, frozen=True):
     """Records encoded for the spool, and the resulting heads of their chains."""
 
     data: bytes
@@ -108,7 +115,9 @@ class Spool:
             heads = msgspec.json.decode(raw[:valid_end], type=dict[str, ChainHead])
         except msgspec.DecodeError:
             heads = {}  # a corrupt header must not lose the records after it
-        while end := raw.find(b"\n", offset) + 1:
+        # No record contains a zero. A power failure can leave some before later pages of an unacknowledged write.
+        padding_start = raw.find(b"\x00", max(len(raw) - PADDING_BYTES, 0))
+        while end := raw.find(b"\n", offset, len(raw) if padding_start < 0 else padding_start) + 1:
             device, _, line = raw[offset : end - 1].partition(b" ")
             record = chain.parse_chain_fields(line)
             if record is not None and chain.is_hash_valid(line, record):
@@ -177,7 +186,7 @@ class Spool:
         path = self._get_segment_path(number)
         file = os.open(path, self._flags | os.O_CREAT | os.O_TRUNC, 0o600)
         try:
-            _write_all(file, header)
+            write_all(file, header, 0)
             sync_directory(self.directory)
         except OSError:
             os.close(file)
@@ -185,26 +194,37 @@ class Spool:
             raise
         self.close()
         self._file, self._is_torn = file, False
-        self._advance_end(SpoolPosition(number, len(header)))
+        self._set_size(number, len(header))
+        self.end = SpoolPosition(number, len(header))
 
     def _append_data(self, data: bytes) -> None:
         segment, offset = self.end
+        end = offset + len(data)
         if self._is_torn:
-            os.ftruncate(self._file, offset)
+            self._truncate_to_end()
+        is_growing = end > self._sizes[segment]
+        if is_growing and len(data) <= _PADDED_WRITE_BYTES_MAX:
+            data += bytes(max(min(PADDING_BYTES, self._segment_bytes - end), 0))  # a full segment ends with a record
         self._is_torn = True
         try:
-            _write_all(self._file, data)
+            write_all(self._file, data, offset)
         except OSError:
-            os.ftruncate(self._file, offset)  # if this fails too, the next write retries it
-            self._is_torn = False
+            self._truncate_to_end()  # if this fails too, the next write retries it
             raise
         self._is_torn = False
-        self._advance_end(SpoolPosition(segment, offset + len(data)))
+        if is_growing:
+            self._set_size(segment, offset + len(data))
+        self.end = SpoolPosition(segment, end)
 
-    def _advance_end(self, end: SpoolPosition) -> None:
+    def _truncate_to_end(self) -> None:
+        """Remove what follows the last durable line: a torn write and the padding."""
+        os.ftruncate(self._file, self.end.offset)
+        self._set_size(self.end.segment, self.end.offset)
+        self._is_torn = False
+
+    def _set_size(self, segment: int, size: int) -> None:
         with self._sizes_lock:
-            self._sizes[end.segment] = end.offset
-        self.end = end
+            self._sizes[segment] = size
 
     def drop_chain(self, device: str) -> None:
         """Drop the chain of a disabled device when the next segment starts."""
@@ -253,9 +273,3 @@ class Spool:
 
     def _get_segment_path(self, number: int) -> Path:
         return self.directory / f"{number:016d}{_SUFFIX}"
-
-
-def _write_all(file: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(file, view) :]

@@ -79,12 +79,57 @@ def test_torn_tail_is_truncated(directory, tail):
     writer = open_spool(directory)
     writer.append([(A, encode_record(0))])
     writer.close()
-    with next(directory.glob("*.log")).open("ab") as file:
+    with next(directory.glob("*.log")).open("r+b") as file:
+        file.seek(writer.end.offset)
         file.write(tail)
     reopened = open_spool(directory)
     assert reopened.end == writer.end
     reopened.append([(A, encode_record(1))])
     assert read_numbers(reopened) == [0, 1]
+
+
+def test_small_writes_do_not_grow_the_file(directory):
+    writer = open_spool(directory)
+    sizes = set()
+    for number in range(20):
+        writer.append([(A, encode_record(number))])
+        sizes.add(next(directory.glob("*.log")).stat().st_size)
+    assert sizes == {writer.size}
+    assert read_numbers(writer) == list(range(20))
+
+
+def test_complete_segment_has_no_padding(directory):
+    writer = open_spool(directory, segment_bytes=1000)
+    for number in range(20):
+        writer.append([(A, encode_record(number))])
+    assert {path.read_bytes()[-3:] for path in sorted(directory.glob("*.log"))[:-1]} == {b"}}\n"}
+
+
+def zero_bytes(directory, offset, count):
+    with next(directory.glob("*.log")).open("r+b") as file:
+        file.seek(offset)
+        file.write(bytes(count))
+
+
+def test_write_whose_first_sector_missed_the_disk_is_truncated(directory):
+    writer = open_spool(directory)
+    writer.append([(A, encode_record(0))])
+    acknowledged_end = writer.end
+    writer.append([(A, encode_record(number)) for number in range(1, 9)])
+    writer.close()
+    zero_bytes(directory, acknowledged_end.offset, 512)
+    reopened = open_spool(directory)
+    assert reopened.end == acknowledged_end
+    reopened.append([(A, encode_record(9))])
+    assert read_numbers(reopened) == [0, 9]
+
+
+def test_zeros_before_the_padding_do_not_lose_later_records(directory):
+    writer = open_spool(directory)
+    writer.append([(A, encode_record(number)) for number in range(8)])
+    writer.close()
+    zero_bytes(directory, 100, 512)
+    assert open_spool(directory).end == writer.end
 
 
 def test_partially_created_segment_is_discarded(directory):
@@ -120,13 +165,15 @@ def test_append_on_a_full_disk_fails_without_corrupting_the_spool(directory, mon
     def raise_no_space(*_):
         raise OSError(errno.ENOSPC, "full")
 
-    write = os.write
+    write = os.pwrite
     failing = {
-        "write": lambda file, data: write(file, data[:9]) if len(data) > 100 else raise_no_space(),
-        "sync": lambda file, data: write(file, data) and raise_no_space(),
+        "write": lambda file, data, offset: (
+            write(file, data[:9], offset) if offset == writer.end.offset else raise_no_space()
+        ),
+        "sync": lambda file, data, offset: write(file, data, offset) and raise_no_space(),
     }
     with monkeypatch.context() as patched:
-        patched.setattr(os, "write", failing[lost])
+        patched.setattr(os, "pwrite", failing[lost])
         with pytest.raises(OSError, match="full"):
             writer.append([(A, encode_record(1)), (A, encode_record(2))])
     assert (writer.end, writer.heads) == before
