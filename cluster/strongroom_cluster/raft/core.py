@@ -93,6 +93,17 @@ class RaftCore:
         return len(self.configuration.members.voters) == 1 and self.raft.is_established_leader and self.failure is None
 
     @property
+    def is_replicating(self) -> bool:
+        """Return whether this node leads other voters, without whose acknowledgment it commits no entry."""
+        return self.raft.is_leader and len(self.configuration.members.voters) > 1
+
+    @property
+    def has_only_entries_to_write(self) -> bool:
+        """Return whether a pump can wait for the next journal write, because nothing else can commit before it."""
+        journal = self.journal
+        return journal.is_dirty and self.is_sole_leader and self.raft.applied_index == journal.durable_index
+
+    @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
         remains_leader = self.transfer.successor is None and self.failure is None
@@ -294,7 +305,17 @@ class RaftCore:
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
             self.follower.send_deferred_ack()
             self.catchup.install_if_ready()
-            self.wake()
+            if not self._is_waiting_for_peers():
+                self.wake()
+
+    def _is_waiting_for_peers(self) -> bool:
+        """Return whether a pump would find nothing to write, commit or apply until another node's next message."""
+        commit_index = self.raft.commit_index
+        if self.journal.is_dirty or self.raft.applied_index < commit_index:
+            return False
+        if self.is_replicating:
+            return all(progress.acked <= commit_index for progress in self.configuration.progress.values())
+        return not self.raft.is_leader
 
     def record_free_space(self, free_bytes: int) -> None:
         """Record the free disk space. Called about once a second."""

@@ -311,7 +311,7 @@ class RaftLog(NotifyingLog):
             self._is_woken = True
             # Skip one loop iteration, so that requests that arrived during this one are handled first and do not wait
             # while a large command is applied.
-            self._loop.call_soon(self._loop.call_soon, self._pump)
+            self._loop.call_soon(self._loop.call_soon, self._handle_wake)
 
     def _tick(self) -> None:
         if self._is_running:
@@ -332,15 +332,29 @@ class RaftLog(NotifyingLog):
         except OSError as error:  # the next write will show whether the disk still works
             _log.warning("cannot determine free disk space", node=self.core.name, error=str(error))
 
-    def _pump(self) -> None:
+    def _handle_wake(self) -> None:
         self._is_woken = False
+        if self.core.has_only_entries_to_write:
+            self._write_journal()  # which wakes the log again
+        else:
+            self._pump()
+
+    def _pump(self) -> None:
         self._read_batcher.close_batch()
         if not self._is_running:
             return
         self.core.pump()
-        self._writer.write()
+        if self._journal.is_dirty and self.core.is_replicating:
+            # The loop sends messages at the end of an iteration. Followers then sync the entries while this node does.
+            self._loop.call_soon(self._write_journal)
+        else:
+            self._writer.write()
         self._publish_state()
         self._notifier.set_applied_index(self.core.raft.applied_index, self.core.fail)
+
+    def _write_journal(self) -> None:
+        if self._is_running:
+            self._writer.write()
 
     def _publish_state(self) -> None:
         notifier, failure = self._notifier, self.core.failure

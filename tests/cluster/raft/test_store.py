@@ -12,6 +12,7 @@ from support.harness.polling import wait_until
 from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import BATCH_WRITES_MAX
 from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.raft import clock
 from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -226,6 +227,47 @@ async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(t
         await fill(store, 1, start=number)
     assert events == ["arrived", "responded", "applied"] * 8
     await store.close()
+
+
+async def test_sole_voter_runs_the_core_once_for_a_write(tmp_path, monkeypatch):
+    store = open_single_node(tmp_path, NO_TICKS)
+    store.bootstrap()
+    await store.enter(None)
+    await wait_until(lambda: store.log.is_active)
+    await fill(store, 1)
+    pump, passes = store.log.core.pump, []
+    monkeypatch.setattr(store.log.core, "pump", lambda: passes.append(pump()))
+    for number in range(1, 9):
+        await fill(store, 1, start=number)
+    assert len(passes) == 8
+    await store.close()
+
+
+@pytest.mark.parametrize("is_leader_slow", [False, True])
+async def test_write_commits_without_a_tick_whichever_node_syncs_last(cluster, monkeypatch, is_leader_slow):
+    leader = await start_cluster(cluster)
+    await fill(leader, 1)
+    await wait_until(lambda: all(is_caught_up(leader.log, name) for name in cluster.stores))
+    stopped_at = clock.now()
+    monkeypatch.setattr(clock, "source", lambda: stopped_at)
+    for store in cluster.stores.values():
+        store.log._tick_handle.cancel()
+    core, writer = leader.log.core, leader.log._writer
+    write = writer.write
+    if is_leader_slow:
+        monkeypatch.setattr(writer, "write", lambda: None)
+    written = asyncio.create_task(fill(leader, 1, start=1))
+    if is_leader_slow:
+        await wait_until(
+            lambda: all(peer.acked > core.raft.commit_index for peer in core.configuration.progress.values())
+        )
+        assert not written.done()
+        write()
+    await wait_until(written.done)
+    assert written.result() == [leader.applied_index]
+    monkeypatch.undo()
+    for store in cluster.stores.values():
+        store.log._tick()
 
 
 async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp_path, monkeypatch):
