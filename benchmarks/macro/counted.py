@@ -2,7 +2,8 @@
 
 Valgrind slows the server some fifty times, so timers would fire far more often per request than in production, and the
 scheduler would decide which requests share a batch. A control socket therefore lets the driver hold timers back and
-pause the event loop. This file also runs the servers of older commits, so it uses few of their names.
+pause the event loop. This file also runs the servers of older commits, so it uses few of their names, and
+skips the modules that they lack.
 """
 
 import asyncio
@@ -15,11 +16,13 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
+from dataclasses import replace
 from typing import Any
 
 import uvloop
 
 MAP_BYTES = 1 << 30  # valgrind has no room for the store's usual memory map
+DAY_SECONDS = 86_400.0
 DUMP_FUNCTION = "getloadavg"
 """Callgrind writes and resets its counts when this C function is called. The server itself never calls it."""
 
@@ -75,6 +78,7 @@ class ControlledLoop(uvloop.Loop):
             os._exit(0)  # the driver is done, and an orderly shutdown would take seconds
         if command == Command.HOLD_TIMERS:
             self._is_holding = True
+            _stop_consensus_clock()
         elif command == Command.RUN_SHORT_TIMERS:
             self._run_short_timers()
         elif command == Command.DUMP:
@@ -89,6 +93,38 @@ class ControlledLoop(uvloop.Loop):
         self._short_timers.clear()
 
 
+def _stop_consensus_clock() -> None:
+    """Stop Raft's clock, by which it would send heartbeats and move a sync after a pause to a thread."""
+    with suppress(ImportError):
+        from strongroom_cluster.raft import clock
+
+        clock.source = itertools.repeat(clock.now()).__next__
+
+
+def _disable_failure_detection() -> None:
+    """Keep the nodes in their roles, however slow one of them is, and without the messages of a stall reporter."""
+    with suppress(ImportError):
+        from strongroom_cluster.raft.timeouts import RaftTimings
+
+        RaftTimings.scaled = lambda timings, _multiplier: replace(
+            timings,
+            quorum_seconds_max=DAY_SECONDS,
+            election_seconds_min=DAY_SECONDS,
+            election_seconds_max=DAY_SECONDS + 1,
+            commit_seconds_max=DAY_SECONDS + 1,
+            read_seconds_max=DAY_SECONDS + 1,
+        )
+    with suppress(ImportError):
+        from strongroom_cluster.stalls.supervisor import ReporterSupervisor
+
+        ReporterSupervisor.start = lambda _supervisor: None
+    with suppress(ImportError):
+        from strongroom_node.telemetry import watchdog
+
+        # Its thread runs on a timer too, and would take the held heartbeat for a stall.
+        vars(watchdog).update(FIRST_SAMPLE_SECONDS=DAY_SECONDS, STALL_SECONDS=DAY_SECONDS)
+
+
 def run_server(control_path: str) -> int:
     """Run the command in `sys.argv` on a controlled loop."""
     uvloop.new_event_loop = lambda: ControlledLoop(control_path)
@@ -100,11 +136,7 @@ def run_server(control_path: str) -> int:
 
     assert LMDBBackend.__init__.__kwdefaults__ is not None
     LMDBBackend.__init__.__kwdefaults__["map_bytes_min"] = MAP_BYTES
-    with suppress(ImportError):  # older commits have no watchdog
-        from strongroom_node.telemetry import watchdog
-
-        # Its thread runs on a timer too, and would take the held heartbeat for a stall.
-        vars(watchdog).update(FIRST_SAMPLE_SECONDS=86_400.0, STALL_SECONDS=86_400.0)
+    _disable_failure_detection()
     return main()
 
 

@@ -5,18 +5,30 @@ Work that the node does by the clock is left out, except for the delivery of aud
 
 import argparse
 import shutil
-import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from benchmarks.macro import budget
-from benchmarks.macro.callgrind import CountedNode, run_counted_node
+from benchmarks.macro.callgrind import BURST_REQUESTS, CountedNode, run_counted_node
 from benchmarks.macro.cases import ALL_WORKLOADS
 from benchmarks.macro.peers import add_configuration_option
+from benchmarks.macro.source_tree import export_commit
+from benchmarks.results import PROJECT
 
-REPOSITORY = Path(__file__).parents[2]
-AUDIT_SUFFIX = "+audit"
+AUDIT, LONE, STANDBY = VARIANTS = ("audit", "lone", "standby")
+"""What may follow a workload after `+`: a file audit device, one request at a time, and a standby instead of the leader."""
+
+
+def parse_case(case: str) -> tuple[str, list[str]]:
+    """Split a case into its workload and its variants."""
+    workload, *variants = case.split("+")
+    return workload, variants
+
+
+def is_known_case(case: str) -> bool:
+    workload, variants = parse_case(case)
+    return workload in ALL_WORKLOADS and set(variants) <= set(VARIANTS)
 
 
 def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
@@ -26,43 +38,41 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         "cases",
         nargs="*",
         metavar="WORKLOAD",
-        help=f"one of {', '.join(ALL_WORKLOADS)}; append {AUDIT_SUFFIX} for a file audit device; default: those with a budget",
+        help=f"one of {', '.join(ALL_WORKLOADS)}; append any of +{', +'.join(VARIANTS)}; default: those with a budget",
     )
     parser.add_argument("--commit", help="count the server of this commit instead of the working tree")
     parser.add_argument("--keep", metavar="FILE", help="leave FILE.WORKLOAD for callgrind_annotate")
     parser.add_argument("--set-budget", action="store_true", help=f"write the counts to {budget.FILE.name}")
     add_configuration_option(parser)
     options = parser.parse_args(arguments)
-    if unknown := [case for case in options.cases if case.removesuffix(AUDIT_SUFFIX) not in ALL_WORKLOADS]:
+    if unknown := [case for case in options.cases if not is_known_case(case)]:
         parser.error(f"no such workload: {', '.join(unknown)}")
     if options.set_budget and (options.commit or options.configure):
         parser.error("the budget is for the working tree in its default configuration")
     return options
 
 
-def export_commit(commit: str, folder: Path) -> Path:
-    """Write the files of a commit to a new folder and return it. Its server runs with the installed dependencies."""
-    archive = subprocess.run(["git", "-C", REPOSITORY, "archive", commit], stdout=subprocess.PIPE, check=False)
-    if archive.returncode:
-        raise SystemExit(f"cannot export the commit {commit}")
-    folder.mkdir()
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    return folder
+def group_by_role(cases: Sequence[str]) -> dict[bool, list[str]]:
+    """Group the cases by whether they run on a standby."""
+    groups: dict[bool, list[str]] = {}
+    for case in cases:
+        groups.setdefault(STANDBY in parse_case(case)[1], []).append(case)
+    return groups
 
 
 def count_cases(node: CountedNode, cases: Sequence[str]) -> Iterator[tuple[str, float]]:
     """Yield each case with its instructions per request, the audited cases last."""
-    workloads = dict.fromkeys(case.removesuffix(AUDIT_SUFFIX) for case in cases)
+    workloads = dict.fromkeys(parse_case(case)[0] for case in cases)
     requests = {workload: node.prepare_workload(workload) for workload in workloads}
-    audited_cases = [case for case in cases if case.endswith(AUDIT_SUFFIX)]
     node.start_counting()
-    for case in cases:
-        if case not in audited_cases:
-            yield case, node.count_instructions(requests[case], is_audited=False)
-    if audited_cases:
-        node.peer.enable_audit()
-    for case in audited_cases:
-        yield case, node.count_instructions(requests[case.removesuffix(AUDIT_SUFFIX)], is_audited=True)
+    is_audited = False
+    for case in sorted(cases, key=lambda case: AUDIT in parse_case(case)[1]):
+        workload, variants = parse_case(case)
+        if AUDIT in variants and not is_audited:
+            node.peer.enable_audit()
+            is_audited = True
+        connections = 1 if LONE in variants else BURST_REQUESTS
+        yield case, node.count_instructions(requests[workload], is_audited=is_audited, connections=connections)
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -77,13 +87,15 @@ def main(arguments: Sequence[str]) -> int:
     counts: dict[str, float] = {}
     with tempfile.TemporaryDirectory(prefix="strongroom-instructions-") as name:
         folder = Path(name)
-        source = export_commit(options.commit, folder / "source") if options.commit else REPOSITORY
-        with run_counted_node(source, folder, options.configure) as node:
-            for case, count in count_cases(node, options.cases or list(committed.instructions)):
-                counts[case] = count
-                print(budget.format_count(case, count, limits.get(case)), flush=True)
-                if options.keep:
-                    shutil.copy(node.last_profile, f"{options.keep}.{case}")
+        source = export_commit(options.commit, folder / "source") if options.commit else PROJECT
+        for is_standby, cases in group_by_role(options.cases or list(committed.instructions)).items():
+            node_folder = folder / (STANDBY if is_standby else "leader")
+            with run_counted_node(source, node_folder, options.configure, is_standby=is_standby) as node:
+                for case, count in count_cases(node, cases):
+                    counts[case] = count
+                    print(budget.format_count(case, count, limits.get(case)), flush=True)
+                    if options.keep:
+                        shutil.copy(node.last_profile, f"{options.keep}.{case}")
     if options.set_budget:
         budget.save_budget(committed.replace_counts(platform, counts))
     if exceeded := budget.find_exceeded(counts, limits):

@@ -107,6 +107,10 @@ class Peer:
             self._items[create_items, size] = create_items(self, size)
         return self._items[create_items, size]
 
+    def limit_items(self, create_items: ItemFactory, size: int, count: int) -> None:
+        """Make the workloads use only the first `count` of these items."""
+        self._items[create_items, size] = self.items(create_items, size)[:count]
+
     def provision(self) -> None:
         """Create the mounts, keys and token that the workloads use."""
         for path, body in SETUP_REQUESTS:
@@ -156,13 +160,13 @@ def running_peer(
     folder: Path,
     nodes: int = 1,
     configuration: str = "",
-    prefix: tuple[str, ...] = (),
+    prefixes: Sequence[tuple[str, ...]] = (),
     database_url: str = "",
 ) -> Iterator[Peer]:
     """Run a provisioned server or cluster for the duration of the block.
 
-    `configuration` is appended to each node's configuration, and `prefix` is prepended to its command. With a
-    `database_url`, the nodes use that database instead of Raft.
+    `configuration` is appended to each node's configuration, and `prefixes` are prepended to the nodes' commands. With
+    a `database_url`, the nodes use that database instead of Raft.
     """
     if name == OURS:
         configuration += f'\naudit_file_dirs = ["{folder}"]\n'
@@ -174,7 +178,7 @@ def running_peer(
     else:
         cluster = (VaultCluster if name == VAULT else Cluster)(folder, nodes, **options)
     cluster.patience = TIMEOUT_SECONDS
-    for node in cluster:
+    for node, prefix in zip(cluster, prefixes, strict=False):
         node.prefix = prefix
     ca = trustme.CA()
     ports = {node.name: _listen_with_tls(node, ca) for node in cluster}
@@ -205,12 +209,15 @@ def _listen_with_tls(node: Node, ca: trustme.CA) -> int:
 
 
 @contextmanager
-def start_peers(names: Sequence[str], folder: Path, nodes: int, configuration: str = "") -> Iterator[list[Peer]]:
-    """Run several servers side by side. They start concurrently, and only Strongroom gets `configuration`."""
+def start_peers(
+    names: Sequence[str], folder: Path, nodes: int, configuration: str = "", prefix: tuple[str, ...] = ()
+) -> Iterator[list[Peer]]:
+    """Run several servers side by side. They start concurrently, and only ours gets `configuration` and `prefix`."""
     with ExitStack() as stack:
 
         def start(name: str) -> Peer:
-            return stack.enter_context(running_peer(name, folder / name, nodes, configuration if name == OURS else ""))
+            settings = (configuration, [prefix] * nodes) if name == OURS else ()
+            return stack.enter_context(running_peer(name, folder / name, nodes, *settings))
 
         with ThreadPoolExecutor() as threads:
             peers = list(threads.map(start, names))

@@ -31,6 +31,9 @@ from strongroom_storage.barrier.keyring import Keyring
 ADDED_PERCENT_MAX_BY_RATE = {100: 0.0, 500: 20.0, 2000: 20.0}
 """The target holds from the write rate of the lag benchmark. Below it, the fixed cost of the pulls dominates."""
 
+LONE_RATE = 100
+"""At this rate, most writes are committed one by one."""
+
 
 class ScriptedSecondary:
     """Enables replication on a node, activates a link, and discards what it pulls."""
@@ -73,19 +76,23 @@ def count_writes(node: CountedNode) -> list[Figure]:
     requests = node.prepare_workload("kv-write")
     node.start_counting()
     alone = node.count_instructions(requests, is_audited=False)
+    lone = node.count_instructions(requests, is_audited=False, connections=1)
     with closing(ScriptedSecondary(node.peer)) as secondary:
 
-        def count_with_pulls(writes_per_pull: int) -> float:
-            written = itertools.count(BURST_REQUESTS, BURST_REQUESTS)
+        def count_with_pulls(writes_per_pull: int, connections: int = BURST_REQUESTS) -> float:
+            written = itertools.count(connections, connections)
             return node.count_instructions(
                 requests,
                 is_audited=False,
+                connections=connections,
                 after_burst=lambda: None if next(written) % writes_per_pull else secondary.pull(),
             )
 
         frequent, rare = count_with_pulls(BURST_REQUESTS), count_with_pulls(WINDOW_REQUESTS)
+        lone_with_pulls = count_with_pulls(WINDOW_REQUESTS, connections=1)
     per_pull = (frequent - rare) / (1 / BURST_REQUESTS - 1 / WINDOW_REQUESTS)
     per_write = rare - per_pull / WINDOW_REQUESTS - alone
+    per_lone_write = lone_with_pulls - per_pull / WINDOW_REQUESTS - lone
     figures: list[Figure] = [
         ("Instructions per write without replication", round(alone, -3), 0.0),
         ("Instructions added per write, without the pull's fixed cost", round(per_write, -3), 0.0),
@@ -94,6 +101,10 @@ def count_writes(node: CountedNode) -> list[Figure]:
     for rate, target in ADDED_PERCENT_MAX_BY_RATE.items():
         added = per_write + per_pull / (rate * PULL_INTERVAL_SECONDS)
         figures.append((f"Added at {rate:,} writes per second, %", round(100 * added / alone, 1), target))
+    added = per_lone_write + per_pull / (LONE_RATE * PULL_INTERVAL_SECONDS)
+    figures.append(
+        (f"Added at {LONE_RATE} writes per second that share no batch, %", round(100 * added / lone, 1), 0.0)
+    )
     return figures
 
 

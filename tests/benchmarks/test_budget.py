@@ -8,7 +8,6 @@ import pytest
 
 from benchmarks.macro import budget, instructions
 from benchmarks.macro.budget import Budget
-from benchmarks.macro.cases import ALL_WORKLOADS
 
 
 class FakeNode:
@@ -33,7 +32,7 @@ class FakeNode:
 @pytest.fixture
 def node(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeNode:
     node = FakeNode(100_000)
-    monkeypatch.setattr(instructions, "run_counted_node", lambda *_arguments: nullcontext(node))
+    monkeypatch.setattr(instructions, "run_counted_node", lambda *_arguments, **_options: nullcontext(node))
     monkeypatch.setattr(instructions.shutil, "which", str)
     monkeypatch.setattr(budget, "describe_platform", lambda: "this platform")
     monkeypatch.setattr(budget, "FILE", tmp_path / "budget.json")
@@ -68,4 +67,11 @@ def test_setting_the_budget_of_one_case_keeps_the_others(node: FakeNode) -> None
 def test_every_committed_case_is_a_workload() -> None:
     cases = budget.load_budget().instructions
     assert {"kv-read", "kv-write", "encrypt"} <= cases.keys()
-    assert {case.removesuffix(instructions.AUDIT_SUFFIX) for case in cases} <= ALL_WORKLOADS.keys()
+    assert all(map(instructions.is_known_case, cases))
+
+
+@pytest.mark.parametrize("case", ["kv-reed", "kv-read+alone"])
+def test_unknown_workload_or_variant_is_rejected(case: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        instructions.main([case])
+    assert f"no such workload: {case}" in capsys.readouterr().err
