@@ -14,8 +14,8 @@ CLOSED, OPEN = "closed", "open"
 HEAVY = ("kv-read", "kv-write", "encrypt", "token-lookup")
 """The most frequent requests in typical installations."""
 
-COMMON = (*HEAVY, "kv-mixed", "kv-list", "decrypt", "sign", "token-create", "login")
-"""The workloads that are also compared with Vault."""
+COMMON = (*HEAVY, "kv-list", "sign", "login")
+"""The workloads that are also compared with Vault: the most frequent ones, and those in which our lead is smallest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +44,13 @@ class Case:
         return self in PRODUCTION
 
     @property
+    def is_published(self) -> bool:
+        """Whether the performance page shows this case, whatever its result."""
+        return self in AUDITED or self in PRODUCTION
+
+    @property
     def includes_vault(self) -> bool:
-        return self.is_production or (self.workload in COMMON and self == Case(self.workload))
+        return self.is_published or (self.workload in COMMON and self == Case(self.workload))
 
     def __str__(self) -> str:
         if self.is_production:
@@ -61,11 +66,16 @@ class Case:
         return ", ".join(words)
 
 
-PRODUCTION = tuple(Case(name, nodes=3, to="all", tls=True, audit=True) for name in ("kv-read", "kv-write", "encrypt"))
+PUBLISHED_WORKLOADS = ("kv-read", "kv-write", "encrypt")
+
+AUDITED = tuple(Case(name, connections=count, audit=True) for count in (1, 4, 32) for name in PUBLISHED_WORKLOADS)
+"""One node with a file audit device, from a single client, whose requests share no sync, to a saturated node."""
+
+PRODUCTION = tuple(Case(name, nodes=3, to="all", tls=True, audit=True) for name in PUBLISHED_WORKLOADS)
 """The configuration that people run: three nodes, TLS, a file audit device, and clients on all nodes."""
 
-PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN = 3, 1.5
-"""The README quotes these cases, so even the short plan measures them for this long."""
+PUBLISHED_ROUNDS_MIN, PUBLISHED_SECONDS_MIN = 3, 1.0
+"""The documents quote these cases, so even the short plan measures them for this long."""
 
 SECONDS_MIN: Mapping[str, float] = {"login": 5.0}
 """Minimum duration of a round.
@@ -105,12 +115,27 @@ CLUSTER_CPU_TARGETS: Mapping[tuple[str, str], float] = {
 CLUSTER_SPEED_TARGETS: Mapping[tuple[str, str], float] = {("kv-write", "leader"): 4.0, ("kv-mixed", "all"): 5.0}
 """Target throughput ratio on three nodes, with 1 KiB values and at least 32 connections."""
 
+PUBLISHED_CPU_TARGETS: Mapping[Case, float] = {
+    Case("kv-read", connections=1, audit=True): 6.0,
+    Case("kv-write", connections=1, audit=True): 4.0,
+    Case("encrypt", connections=1, audit=True): 6.0,
+    Case("kv-write", audit=True): 10.0,
+    Case("encrypt", audit=True): 8.0,
+    **dict.fromkeys(PRODUCTION, 7.0),
+}
+
+LONE_LATENCY_SHARE_MAX = 0.5
+"""The target for the median latency of one audited connection, as a share of each peer's."""
+
+PEERS = ("openbao", "vault")
 AUDITED_CPU_TARGET = 3.5
 TLS_CPU_TARGET = 4.0
 
 
 def get_cpu_target(case: Case) -> float:
     """Return the target CPU ratio of a case, or 0 if it has none."""
+    if case in PUBLISHED_CPU_TARGETS:
+        return PUBLISHED_CPU_TARGETS[case]
     default_case = Case(case.workload)
     if case == default_case:
         return CPU_TARGETS.get(case.workload, 0.0)
@@ -123,11 +148,20 @@ def get_cpu_target(case: Case) -> float:
     return 0.0
 
 
+def compute_lead(row: Mapping[str, Any]) -> float:
+    """Return the CPU ratio to the peer that comes closest."""
+    return min(row["cpu_ratio"], row.get("vault", row)["cpu_ratio"])
+
+
 def describe_missed_target(case: Case, row: Mapping[str, Any]) -> str:
     """Return a line that describes the missed target, or an empty string."""
     target = get_cpu_target(case)
-    if row["cpu_ratio"] < target:
-        return f"{case}: CPU {row['cpu_ratio']}x, wanted {target}x"
+    if (lead := compute_lead(row)) < target:
+        return f"{case}: CPU {lead}x, wanted {target}x"
+    if case in AUDITED and case.connections == 1:
+        ours, theirs = row["strongroom"]["p50_us"], min(row[peer]["p50_us"] for peer in PEERS if peer in row)
+        if ours > theirs * LONE_LATENCY_SHARE_MAX:
+            return f"{case}: p50 {ours} us, the closest peer's {theirs} us"
     has_target = case.nodes == 3 and case.connections >= 32 and case.value_bytes == 1024
     target = CLUSTER_SPEED_TARGETS.get((case.workload, case.to), 0.0) if has_target else 0.0
     if row["speed_ratio"] < target:
@@ -139,10 +173,9 @@ def describe_missed_target(case: Case, row: Mapping[str, Any]) -> str:
 
 
 def list_short_cases() -> Iterator[Case]:
-    """Yield the cases that the README, the summary of the report and the sizing page need."""
-    yield from map(Case, (*COMMON, "kv-read-new"))
-    yield from (Case(name, loop=OPEN) for name in ("kv-read", "kv-write", "encrypt"))
-    yield from (Case(name, audit=True) for name in ("kv-read", "encrypt"))
+    """Yield the cases that the README, the performance page and the sizing page need."""
+    yield from map(Case, COMMON)
+    yield from AUDITED
     yield from (Case(name, nodes=3, to="all") for name in ("kv-read", "kv-write", "kv-mixed"))
     yield Case("kv-write", nodes=3, connections=256)
     yield from PRODUCTION
@@ -163,7 +196,12 @@ def list_full_cases() -> Iterator[Case]:
         yield from (Case(name, value_bytes=size) for size in (256, 4096, 16384, 65536))
     for name, to in (("kv-read", "standby"), ("kv-write", "leader")):
         yield from (Case(name, nodes=3, to=to, connections=count) for count in (1, 256))
+    yield from (case for case in AUDITED if case != Case(case.workload, audit=True))
     yield from PRODUCTION
+
+
+def list_published_cases() -> Iterator[Case]:
+    yield from (*AUDITED, *PRODUCTION)
 
 
 def list_pki_cases() -> Iterator[Case]:
@@ -183,6 +221,7 @@ class Plan:
 
 PLANS = {
     "short": Plan(list_short_cases, 0.6, rounds=2),
+    "audited": Plan(list_published_cases, PUBLISHED_SECONDS_MIN, "audited"),
     "full": Plan(list_full_cases, 1.5),
     "certificates": Plan(list_pki_cases, 1.5, "certificates", rounds=7),  # single rounds of `sign` differ by a fifth
 }

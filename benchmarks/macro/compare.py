@@ -18,19 +18,22 @@ from benchmarks import processes, results
 from benchmarks.macro import cases, rounds
 from benchmarks.macro.cases import ALL_WORKLOADS, Case
 from benchmarks.macro.peers import OURS, THEIRS, VAULT, AuditMissing, Peer, add_configuration_option, start_peers
+from benchmarks.macro.source_tree import export_commit, prepare_source
 from benchmarks.progress import Progress
 
 STARTS = 3
-HEADING = f"{'':<38} {'CPU us':>8} {'OpenBao':>8} {'cheaper':>8} {'req/s':>8} {'OpenBao':>8} {'faster':>7} {'p99 us':>8} {'OpenBao':>9}"
+HEADING = f"{'':<38} {'CPU us':>8} {'OpenBao':>8} {'cheaper':>8} {'req/s':>8} {'OpenBao':>8} {'faster':>7} {'p50 us':>8} {'OpenBao':>8} {'p99 us':>8} {'OpenBao':>9}"
 
 
 def format_row(case: Case, row: dict[str, Any]) -> str:
     ours, theirs, vault = row[OURS], row[THEIRS], row.get(VAULT)
-    suffix = f"   Vault: {vault['cpu_ratio']:.1f}x cheaper, {vault['speed_ratio']:.1f}x faster" if vault else ""
+    suffix = ""
+    if vault:
+        suffix = f"   Vault: {vault['cpu_ratio']:.1f}x cheaper, {vault['speed_ratio']:.1f}x faster, p50 {vault['p50_us']:.0f}"
     return (
         f"{case!s:<38} {ours['cpu_us']:>8.0f} {theirs['cpu_us']:>8.0f} {row['cpu_ratio']:>7.1f}x"
         f" {ours['per_second']:>8.0f} {theirs['per_second']:>8.0f} {row['speed_ratio']:>6.1f}x"
-        f" {ours['p99_us']:>8.0f} {theirs['p99_us']:>9.0f}{suffix}"
+        f" {ours['p50_us']:>8.0f} {theirs['p50_us']:>8.0f} {ours['p99_us']:>8.0f} {theirs['p99_us']:>9.0f}{suffix}"
     )
 
 
@@ -53,12 +56,19 @@ class Comparison:
             self._progress.label(f"starting {nodes} of each")
             with (
                 tempfile.TemporaryDirectory(prefix="strongroom-bench-") as folder,
-                start_peers(names, Path(folder), nodes, self._options.configure) as peers,
+                start_peers(
+                    names, Path(folder), nodes, self._options.configure, self._prepare_commit(Path(folder))
+                ) as peers,
             ):
                 if self._options.footprint:
                     self._add_footprints(nodes, *peers)
                 for case in group:
                     self._add(case, [peer for peer in peers if peer.name != VAULT or case.includes_vault])
+
+    def _prepare_commit(self, folder: Path) -> tuple[str, ...]:
+        """Return the prefix of our server's command, which is empty unless another commit is measured."""
+        commit = self._options.commit
+        return prepare_source(export_commit(commit, folder / "source")) if commit else ()
 
     def _add(self, case: Case, peers: Sequence[Peer]) -> None:
         self._progress.step(str(case))
@@ -118,6 +128,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--production", action="store_true", help="run only the production configuration")
     parser.add_argument("--no-vault", dest="vault", action="store_false", help="omit Vault, which needs micromamba")
     parser.add_argument("--no-write", action="store_true", help="print only")
+    parser.add_argument("--commit", help="measure the server of this commit instead of the working tree; print only")
     add_configuration_option(parser)
     options = parser.parse_args(arguments)
     plan = cases.PLANS[options.plan]
@@ -135,7 +146,7 @@ def main(arguments: Sequence[str]) -> int:
         comparison = Comparison(options, progress)
         comparison.run(chosen)
     print("\nmissed targets:\n  " + "\n  ".join(comparison.missed) if comparison.missed else "\nall targets were met")
-    if not options.no_write:
+    if not (options.no_write or options.commit):
         method = {
             "rounds": options.rounds,
             "seconds": options.seconds,

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from benchmarks.macro.cases import ALL_WORKLOADS, OPEN, PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN, SECONDS_MIN, Case
+from benchmarks.macro.cases import ALL_WORKLOADS, OPEN, PUBLISHED_ROUNDS_MIN, PUBLISHED_SECONDS_MIN, SECONDS_MIN, Case
 from benchmarks.macro.peers import OURS, THEIRS, VAULT, Peer
 
 GENERATOR = Path(__file__).with_name("generator.py")
@@ -116,8 +116,8 @@ def compare(peers: Sequence[Peer], case: Case, rounds: int, seconds: float) -> d
     if case.loop == OPEN:
         rate = measure(peers[1], case, window)["per_second"] / 2
         rounds, seconds = max(1, rounds * 2 // 3), seconds * 2
-    elif case.is_production:
-        rounds, seconds = max(rounds, PRODUCTION_ROUNDS_MIN), max(seconds, PRODUCTION_SECONDS_MIN)
+    elif case.is_published:
+        rounds, seconds = max(rounds, PUBLISHED_ROUNDS_MIN), max(seconds, PUBLISHED_SECONDS_MIN)
     else:
         rounds, seconds = math.ceil(rounds * (seconds / window)), window
     return build_row(case, [[measure(peer, case, seconds, rate) for peer in peers] for _ in range(rounds)])

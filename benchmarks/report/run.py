@@ -1,4 +1,4 @@
-"""Generate docs/performance.md, its plots, a self-contained HTML page, and the README's headline from the latest results."""
+"""Write the latest results into the performance page, the README, `results/README.md` and a self-contained HTML page."""
 
 import argparse
 import base64
@@ -7,20 +7,21 @@ import re
 from collections.abc import Mapping, Sequence
 
 from benchmarks.report.plots import draw
-from benchmarks.report.sections import Part, Plot, Section, Table, build_sections, tabulate_production
-from benchmarks.results import PROJECT, Result, load_latest_results
+from benchmarks.report.sections import Part, Plot, Section, Table, build_sections
+from benchmarks.report.summary import build_summary, tabulate_throughput
+from benchmarks.results import FOLDER, PROJECT, load_latest_results
 
 PAGE = PROJECT / "docs" / "performance.md"
-PLOTS = PROJECT / "docs" / "performance"
 README = PROJECT / "README.md"
-HEADLINE = re.compile(r"(?<=<!-- make bench B=report -->\n).*?(?=<!-- end -->)", re.DOTALL)
+DETAILS = FOLDER / "README.md"
+PLOTS = FOLDER / "plots"
 HTML = PROJECT / "run" / "performance.html"
+GENERATED_PART = re.compile(r"(?<=<!-- make bench B=report -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 INTRODUCTION = (
-    "`make bench B=report` generates this page from the latest results. A section that was measured at another commit than the summary names that commit. "
-    "On a shared virtual machine, single figures vary widely between runs; ratios vary less. "
+    "`make bench B=report` generates this page from the latest result of each kind, whose file also describes the machine. "
     "Run a command with `PYTHONPATH=tests` and the Python of `.venv`. "
-    "[benchmarks/README.md](../benchmarks/README.md) describes the method and the targets."
+    "[Benchmarks](../README.md) describes the method and the targets."
 )
 STYLE = """
 body { font: 15px/1.5 system-ui, sans-serif; max-width: 62em; margin: 2em auto; padding: 0 1em; color: #222 }
@@ -33,7 +34,7 @@ img { max-width: 100% }
 
 def as_markdown(part: Part) -> str:
     if isinstance(part, Plot):
-        return f"![{part.title}](performance/{part.name}.png)"
+        return f"![{part.title}]({PLOTS.name}/{part.name}.png)"
     if isinstance(part, Table):
         head, *rows = part.rows
         columns = zip(*rows, strict=True)
@@ -66,10 +67,10 @@ def render_page(sections: Sequence[Section], images: Mapping[str, bytes]) -> str
     return f'<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Performance</title><style>{STYLE}</style>\n<h1>Performance</h1>\n{body}\n</html>\n'
 
 
-def replace_headline(readme: str, comparison: Result) -> str:
-    """Return the README with the production rows of a comparison between its markers, if the comparison has any."""
-    tables = tabulate_production(comparison)
-    return HEADLINE.sub(lambda _: f"\n{as_markdown(tables[0])}\n\n", readme) if tables else readme
+def replace_generated_part(document: str, parts: Sequence[Part]) -> str:
+    """Return a document with `parts` between its markers. Without parts, it stays as it is."""
+    text = "\n\n".join(map(as_markdown, parts))
+    return GENERATED_PART.sub(lambda _: f"\n{text}\n\n", document) if parts else document
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -83,9 +84,10 @@ def main(arguments: Sequence[str]) -> int:
     for name, image in images.items():
         (PLOTS / f"{name}.png").write_bytes(image)
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
-    PAGE.write_text(f"# Performance\n\n{INTRODUCTION}\n\n{text}\n")
-    README.write_text(replace_headline(README.read_text(), latest["compare"]))
+    DETAILS.write_text(f"# Benchmark results\n\n{INTRODUCTION}\n\n{text}\n")
+    PAGE.write_text(replace_generated_part(PAGE.read_text(), build_summary(latest["compare"])))
+    README.write_text(replace_generated_part(README.read_text(), tabulate_throughput(latest["compare"])))
     HTML.parent.mkdir(exist_ok=True)
     HTML.write_text(render_page(sections, images))
-    print(f"written: {PAGE.relative_to(PROJECT)}, {len(images)} plots, {HTML.relative_to(PROJECT)}")
+    print("written:", ", ".join(str(path.relative_to(PROJECT)) for path in (PAGE, README, DETAILS, PLOTS, HTML)))
     return 0

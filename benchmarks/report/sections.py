@@ -4,8 +4,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from benchmarks.macro.cases import ALL_WORKLOADS, CLOSED, OPEN, PRODUCTION, Case, get_cpu_target
-from benchmarks.macro.peers import LABELS, OURS, VAULT
+from benchmarks.macro.cases import ALL_WORKLOADS, CLOSED, OPEN, Case, get_cpu_target
+from benchmarks.macro.peers import OURS, VAULT
 from benchmarks.results import Result
 
 
@@ -57,7 +57,7 @@ def list_missed_targets(result: Result) -> list[Part]:
 
 def report_comparison(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    parts: list[Part] = [Plot("cpu", "CPU time per request"), tabulate_closed_loop(rows)]
+    parts: list[Part] = [describe_conditions(result), Plot("cpu", "CPU time per request"), tabulate_closed_loop(rows)]
     if any(case.loop == OPEN for case, _ in rows):
         parts += [
             "Latency at a constant rate of half of OpenBao's throughput, measured from each request's scheduled time:",
@@ -69,9 +69,14 @@ def report_comparison(result: Result) -> list[Part]:
     return [*parts, *list_missed_targets(result)]
 
 
+def format_latencies(ours: Mapping[str, float], theirs: Mapping[str, float]) -> list[str]:
+    """Format the medians of two servers, then their 99th percentiles, in milliseconds."""
+    return [f"{figures[name] / 1000:,.2f}" for name in ("p50_us", "p99_us") for figures in (ours, theirs)]
+
+
 def tabulate_closed_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
-    head = ["", "CPU us", "OpenBao", "CPU ratio", "target", "requests/s", "OpenBao", "speedup", "p99 ms", "OpenBao"]
-    lines = [head]
+    head = ["", "CPU us", "OpenBao", "CPU ratio", "target", "requests/s", "OpenBao", "speedup"]
+    lines = [[*head, "p50 ms", "OpenBao", "p99 ms", "OpenBao"]]
     for case, row in rows:
         if case.loop != CLOSED:
             continue
@@ -79,19 +84,21 @@ def tabulate_closed_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
         cells = [f"{ours['cpu_us']:,.0f}", f"{theirs['cpu_us']:,.0f}", f"{row['cpu_ratio']:.1f}x"]
         cells += [f"{target:g}x" if target else ""]
         cells += [f"{ours['per_second']:,.0f}", f"{theirs['per_second']:,.0f}", f"{row['speed_ratio']:.1f}x"]
-        cells += [f"{ours['p99_us'] / 1000:.1f}", f"{theirs['p99_us'] / 1000:.1f}"]
+        cells += format_latencies(ours, theirs)
         lines.append([str(case), *cells])
     return Table(lines)
 
 
 def report_vault_comparison(result: Result) -> list[Part]:
-    lines = [["", "CPU us", "Vault", "CPU ratio", "requests/s", "Vault", "speedup", "p99 ms", "Vault"]]
+    lines = [
+        ["", "CPU us", "Vault", "CPU ratio", "requests/s", "Vault", "speedup", "p50 ms", "Vault", "p99 ms", "Vault"]
+    ]
     for row in result["rows"]:
         if VAULT in row:
             ours, vault = row[OURS], row[VAULT]
             cells = [f"{ours['cpu_us']:,.0f}", f"{vault['cpu_us']:,.0f}", f"{vault['cpu_ratio']:.1f}x"]
             cells += [f"{ours['per_second']:,.0f}", f"{vault['per_second']:,.0f}", f"{vault['speed_ratio']:.1f}x"]
-            cells += [f"{ours['p99_us'] / 1000:.1f}", f"{vault['p99_us'] / 1000:.1f}"]
+            cells += format_latencies(ours, vault)
             lines.append([str(Case(**row["case"])), *cells])
     return ["This is Vault's community edition, whose standbys forward every request.", Table(lines)]
 
@@ -100,9 +107,7 @@ def tabulate_open_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
     lines = [["", "requests/s", "p50 ms", "OpenBao", "p99 ms", "OpenBao"]]
     for case, row in rows:
         if case.loop == OPEN:
-            times = [
-                f"{row[peer][name] / 1000:.2f}" for name in ("p50_us", "p99_us") for peer in ("strongroom", "openbao")
-            ]
+            times = format_latencies(row[OURS], row["openbao"])
             lines.append([str(replace(case, loop=CLOSED)), f"{row['openbao']['per_second']:,.0f}", *times])
     return Table(lines)
 
@@ -229,54 +234,18 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
 )
 
 
-SINGLE_NODE = (Case("kv-read"), Case("kv-write"), Case("encrypt"), Case("login"))
-
-
-def tabulate_throughput(result: Result, cases: Sequence[Case], title: str) -> list[Part]:
-    """Return a table of requests per second on each server, or nothing if the result has none of the cases."""
-    rows = {case: row for row in result["rows"] if (case := Case(**row["case"])) in cases}
-    peers = [peer for peer in LABELS if all(peer in row for row in rows.values())]
-    lines = [
-        [f"`{case.workload}`", *(f"{rows[case][peer]['per_second']:,.0f}" for peer in peers)]
-        for case in cases
-        if case in rows
-    ]
-    return [Table([[title, *(LABELS[peer] for peer in peers)], *lines])] if lines else []
-
-
-def tabulate_production(result: Result) -> list[Part]:
-    """Return the headline of the report and of the README."""
-    return tabulate_throughput(result, PRODUCTION, "Requests/s on three nodes with TLS and auditing")
-
-
-def build_summary(latest: Mapping[str, Result]) -> Section:
-    comparison = latest["compare"]
-    parts = [*tabulate_production(comparison), *tabulate_throughput(comparison, SINGLE_NODE, "Requests/s on one node")]
-    parts.append(describe_conditions(comparison))
-    if tabulate_production(comparison):
-        parts.append(
-            "The three-node rows are called *production* below: a file audit device, TLS, and 32 connections spread over "
-            "all nodes. The nodes and the load generator share this machine's cores."
-        )
-    missed = any(result.get("missed") for result in latest.values())
-    return Section(
-        "Summary", [*parts, "Each section lists the targets that it missed." if missed else "All targets were met."]
-    )
-
-
-def describe_origin(result: Result, comparison: Result) -> list[Part]:
-    """Return a result's command, and its conditions if it comes from another commit than the summary."""
-    is_current = result["versions"]["commit"] == comparison["versions"]["commit"]
-    return [f"Command: `{result['command']}`", *([] if is_current else [describe_conditions(result)])]
+def describe_origin(result: Result) -> list[Part]:
+    """Return a result's command, date and commit."""
+    return [f"`{result['command']}`, {result['date']}, commit {result['versions']['commit']}."]
 
 
 def build_sections(latest: Mapping[str, Result]) -> list[Section]:
-    """Build the summary, and a section for the latest result of each kind."""
+    """Build a section for the latest result of each kind."""
     comparison = latest["compare"]
     kinds = [(latest[kind], title, build) for kind, title, build in KINDS if kind in latest]
     if any(VAULT in row for row in comparison["rows"]):
         kinds.insert(1, (comparison, "Comparison with Vault", report_vault_comparison))
     kinds += [(result, result["title"], tabulate_figures) for _, result in sorted(latest.items()) if "title" in result]
-    details = [Section(title, [*describe_origin(result, comparison), *build(result)]) for result, title, build in kinds]
+    details = [Section(title, [*describe_origin(result), *build(result)]) for result, title, build in kinds]
     workloads = [["workload", "request"], *([workload.name, workload.summary] for workload in ALL_WORKLOADS.values())]
-    return [build_summary(latest), *details, Section("Workloads", [Table(workloads)])]
+    return [*details, Section("Workloads", [Table(workloads)])]

@@ -40,6 +40,17 @@ def test_target_applies_only_to_its_configuration():
     assert "p99" in cases.describe_missed_target(Case("kv-read", loop=OPEN), slow)
 
 
+def test_lone_request_must_meet_its_targets_against_the_closest_peer():
+    def judge(vault):
+        case = Case("kv-read", connections=1, audit=True)
+        ours = build_figures(100) | {"p50_us": 250.0}
+        return cases.describe_missed_target(case, build_row(case, [(ours, build_figures(700), vault)]))
+
+    assert not judge(build_figures(600))
+    assert "CPU 5.9x, wanted 6.0x" in judge(build_figures(590))
+    assert "p50" in judge(build_figures(600) | {"p50_us": 499.0})
+
+
 def test_change_is_reported_only_if_the_rounds_do_not_overlap():
     before = {"cpu_ratio": 7.0, "cpu_ratios": [6.5, 7.5]}
     assert classify_change(before, {"cpu_ratio": 5.0, "cpu_ratios": [4.8, 5.2]}) == "worse"

@@ -4,10 +4,11 @@ import subprocess
 
 import pytest
 
-from benchmarks.macro.cases import PLANS, PRODUCTION
+from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION, Case
 from benchmarks.macro.rounds import build_row
-from benchmarks.report.run import README, as_markdown, replace_headline
+from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
 from benchmarks.report.sections import build_sections
+from benchmarks.report.summary import build_summary, tabulate_throughput
 from benchmarks.results import PROJECT, describe_machine
 
 
@@ -27,31 +28,41 @@ def render(**latest):
 
 
 @pytest.mark.parametrize("plan", ["short", "full"])
-def test_comparison_plan_includes_the_production_cases(plan):
-    assert set(PRODUCTION) <= set(PLANS[plan].cases())
+def test_comparison_plan_includes_the_published_cases(plan):
+    assert {*AUDITED, *PRODUCTION} <= set(PLANS[plan].cases())
 
 
 def test_the_production_rows_show_both_peers():
     page = render(compare=build_comparison())
-    assert "| `kv-write` | 10,000 | 2,000 | 1,000 |" in page["Summary"]
-    assert "Vault 2.0.1" in page["Summary"]
     assert "| encrypt, production | 100 | 1,000 | 10.0x |" in page["Comparison with Vault"]
     assert "| encrypt, production | 100 | 500 | 5.0x |" in page["Comparison with OpenBao"]
 
 
 def test_a_run_without_vault_does_not_mention_it():
     assert "Vault" not in str(render(compare=build_comparison(has_vault=False)))
+    assert "Vault" not in str(build_summary(build_comparison(has_vault=False)))
 
 
-@pytest.mark.parametrize(("commit", "is_named"), [("aaaaaaa", True), ("bbbbbbb", False)])
-def test_a_section_from_another_commit_names_it(commit, is_named):
-    move = build_result(commit, title="Moving", method={"description": "Moves."}, rows=[])
-    assert (f"at commit {commit}" in render(compare=build_comparison(), move=move)["Moving"]) is is_named
+def test_performance_page_shows_one_run_against_both_peers():
+    comparison = build_comparison()
+    sign = next(row for row in comparison["rows"] if Case(**row["case"]) == Case("sign"))
+    sign["vault"] |= {"cpu_us": 90, "cpu_ratio": 0.9}
+    page = replace_generated_part(PAGE.read_text(), build_summary(comparison))
+    assert page.count("at commit") == page.count("at commit bbbbbbb") == page.count("Vault 2.0.1") == 1
+    for connections in (1, 4, 32):
+        assert f"| `kv-write` | {connections} | 100 | 500 | 1,000 | 5.0x | 0.00 | 0.00 | 0.00 |" in page
+    assert "| `kv-write` | 10,000 | 2,000 | 1,000 |" in page
+    assert "| `sign` | 32 | 100 | 500 | 90 | 0.9x |" in page
+
+
+def test_a_section_from_another_commit_names_it():
+    move = build_result("aaaaaaa", title="Moving", method={"description": "Moves."}, rows=[])
+    assert "commit aaaaaaa" in render(compare=build_comparison(), move=move)["Moving"]
 
 
 def test_the_headline_of_the_readme_is_replaced():
-    first = replace_headline(README.read_text(), build_comparison())
-    second = replace_headline(first, build_comparison(has_vault=False))
+    first = replace_generated_part(README.read_text(), tabulate_throughput(build_comparison()))
+    second = replace_generated_part(first, tabulate_throughput(build_comparison(has_vault=False)))
     assert "| `kv-read` | 10,000 | 2,000 | 1,000 |\n" in first
     assert "| `kv-read` | 10,000 | 2,000 |\n" in second
     assert second.count("| `kv-read` |") == 1
