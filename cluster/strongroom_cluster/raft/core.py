@@ -296,8 +296,11 @@ class RaftCore:
             return None
         return journal.take_unwritten() if self.space.may_try(DiskConsumer.JOURNAL, now()) else None
 
-    def on_synced(self) -> None:
-        """Record and acknowledge a completed journal write, which may be partial if the disk is full."""
+    def on_synced(self, *, may_skip_pump: bool = False) -> None:
+        """Record and acknowledge a completed journal write, which may be partial if the disk is full.
+
+        With `may_skip_pump`, the driver is not woken if the next step depends on another node.
+        """
         if self.failure is not None:
             return
         with FailStop(self.fail):
@@ -305,7 +308,7 @@ class RaftCore:
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
             self.follower.send_deferred_ack()
             self.catchup.install_if_ready()
-            if not self._is_waiting_for_peers():
+            if not (may_skip_pump and self._is_waiting_for_peers()):
                 self.wake()
 
     def _is_waiting_for_peers(self) -> bool:
