@@ -42,14 +42,17 @@ class _QueuedWrite(msgspec.Struct, frozen=True):
 class GroupCommit:
     """Implements the storage layer's `WriteLog` on any ordered log. `clock` returns seconds.
 
-    `describe_shortage` returns a message that states how much space must be freed before writes are accepted again.
+    `describe_disk_shortage` returns a message on how much space must be freed before writes are accepted again.
     """
 
     def __init__(
-        self, log: OrderedLog, clock: Callable[[], float] = time.monotonic, describe_shortage: Callable[[], str] = str
+        self,
+        log: OrderedLog,
+        clock: Callable[[], float] = time.monotonic,
+        describe_disk_shortage: Callable[[], str] = str,
     ) -> None:
         self._log = log
-        self._describe_shortage = describe_shortage
+        self._describe_disk_shortage = describe_disk_shortage
         self._clock = clock
         self._proposed_at = 0.0
         self._is_proposed = False  # a command is in flight; there is at most one
@@ -83,7 +86,7 @@ class GroupCommit:
         if not self._log.is_active:
             raise NotActive("this node is not active")
         if self._log.is_full:
-            raise LogFull(self._describe_shortage())
+            raise LogFull(self._describe_disk_shortage())
         request_writes = CURRENT_WRITES.get()
         if request_writes is not None:
             if request_writes.era != self._log.era:
@@ -220,7 +223,7 @@ class GroupCommit:
 
     def _build_rejection(self, error_type: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
         """Build the error for a rejected write. LogFull states how much space is needed."""
-        return error_type(self._describe_shortage() if error_type is LogFull else reason)
+        return error_type(self._describe_disk_shortage() if error_type is LogFull else reason)
 
 
 def _choose_error_type(error: BaseException) -> type[LogBusy]:

@@ -87,7 +87,7 @@ class LocalStore:
         self.backend = backend
         self.log = log
         self.history = history
-        self.group = GroupCommit(log, describe_shortage=lambda: _DISK_FULL_MESSAGE)
+        self.group = GroupCommit(log, describe_disk_shortage=lambda: _DISK_FULL_MESSAGE)
         self.barrier = Barrier(backend, self.group, clock)
         self._files = files
         self._is_closed = False

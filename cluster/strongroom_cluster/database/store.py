@@ -72,7 +72,7 @@ class DatabaseStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, describe_shortage=lambda: "the database has no space left")
+        self.group = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
         self.peer_connections = PeerConnections(
             settings.host, settings.port, None, handle_forwarded, lambda _node: True, log

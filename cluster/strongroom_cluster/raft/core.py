@@ -254,7 +254,7 @@ class RaftCore:
         if self.failure is not None:
             return
         with FailStop(self.fail):
-            self.stalls.excuse_own_stall()
+            self.stalls.compensate_for_own_stall()
             self.elections.campaign_if_due()
             current_time = now()
             if self.configuration.removed_peers:

@@ -322,7 +322,7 @@ class RaftLog(NotifyingLog):
                 if self.core.raft.is_leader:
                     self.core.followers.record_last_contact()
             self._pump()
-            self._proposals.expire(current_time, is_full=self._notifier.is_full or self.core.space.is_full)
+            self._proposals.expire(current_time, is_disk_full=self._notifier.is_full or self.core.space.is_full)
             delay = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._tick_handle = self._loop.call_later(delay, self._tick)
 

@@ -38,7 +38,7 @@ class InFlightProposals:
 
         This node's own stalls do not count, because a leader steps down when a proposal times out.
         """
-        deadline = now() - self._core.stalls.excused_seconds + self._context.timings.commit_seconds_max
+        deadline = now() - self._core.stalls.own_stall_seconds + self._context.timings.commit_seconds_max
         self._proposals.append(_Proposal(deadline, index, future))
 
     def drop_resolved(self) -> None:
@@ -46,10 +46,10 @@ class InFlightProposals:
         while self._proposals and self._proposals[0].future.done():
             self._proposals.popleft()
 
-    def expire(self, current_time: float, *, is_full: bool) -> None:
+    def expire(self, current_time: float, *, is_disk_full: bool) -> None:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
-        current_time -= self._core.stalls.excused_seconds
-        if is_full:
+        current_time -= self._core.stalls.own_stall_seconds
+        if is_disk_full:
             current_time += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
         in_flight = self._proposals
         while in_flight and (in_flight[0].future.done() or in_flight[0].deadline <= current_time):

@@ -11,10 +11,10 @@ from strongroom_cluster.stalls.notices import is_tolerated_stall
 
 
 class StallTolerance:
-    """Extends the election timeout and CheckQuorum for stalls. `excused_seconds` sums up this node's own stalls."""
+    """Extends the election timeout and CheckQuorum for stalls. `own_stall_seconds` totals this node's stalls."""
 
     def __init__(self, context: RaftContext, raft: SyncObjRaft, elections: Elections) -> None:
-        self.excused_seconds = 0.0
+        self.own_stall_seconds = 0.0
         self._timings = context.timings
         self._raft = raft
         self._elections = elections
@@ -44,7 +44,7 @@ class StallTolerance:
             return
         self._notice_at = now()
 
-    def excuse_own_stall(self) -> None:
+    def compensate_for_own_stall(self) -> None:
         """Extend the timeouts by the time in which this node could neither send nor read. Call before each tick.
 
         One heartbeat interval of each stall still counts, so that a node that stalls repeatedly still detects failures.
@@ -53,9 +53,9 @@ class StallTolerance:
         silence_seconds = current_time - self._pumped_at
         self._pumped_at = current_time
         if is_tolerated_stall(silence_seconds) and silence_seconds > self._timings.heartbeat_seconds:
-            excused = silence_seconds - self._timings.heartbeat_seconds
-            self.excused_seconds += excused
+            stall_seconds = silence_seconds - self._timings.heartbeat_seconds
+            self.own_stall_seconds += stall_seconds
             if self._raft.is_leader:
-                self._raft.extend_quorum_timeout(excused)
+                self._raft.extend_quorum_timeout(stall_seconds)
             else:
-                self._elections.extend_timeout(excused)
+                self._elections.extend_timeout(stall_seconds)

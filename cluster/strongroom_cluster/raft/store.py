@@ -37,7 +37,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     end_quorum_recovery,
     load_quorum_recovery,
 )
-from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_shortage
+from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_disk_shortage
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
@@ -114,7 +114,7 @@ class RaftStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, describe_shortage=self._describe_shortage)
+        self.group = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
         self._transport = transport
         self.peer_connections = PeerConnections(
@@ -134,9 +134,9 @@ class RaftStore:
         log.watch_disk_full(self.group.reject_queued_writes)
         sources.machine.on_replaced.append(self._on_store_replaced)
 
-    def _describe_shortage(self) -> str:
+    def _describe_disk_shortage(self) -> str:
         core = self.log.core
-        return describe_shortage(
+        return describe_disk_shortage(
             core.name, core.space, {name: peer.disk_status for name, peer in core.configuration.progress.items()}
         )
 

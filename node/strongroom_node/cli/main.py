@@ -20,9 +20,9 @@ PROGRAMS = frozenset({"bao", "strongroom", "vault"})
 NO_ACTIVE_NODE = ("cannot reach a majority", "no active Vault instance found", "no node is active")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
-HELP_WORDS = frozenset({"-h", "-help", "--help"})
-VERSION_WORDS = frozenset({"-v", "-version", "--version"})
-INSTALL_WORDS = frozenset({"-autocomplete-install", "-autocomplete-uninstall"})
+HELP_FLAGS = frozenset({"-h", "-help", "--help"})
+VERSION_FLAGS = frozenset({"-v", "-version", "--version"})
+AUTOCOMPLETE_FLAGS = frozenset({"-autocomplete-install", "-autocomplete-uninstall"})
 
 
 def main() -> int:
@@ -96,15 +96,15 @@ def _run_global_flags(words: Sequence[str], environment: Mapping[str, str], stre
     from strongroom_node.cli.help import format_overview
 
     first = words[0]
-    if first in HELP_WORDS:
+    if first in HELP_FLAGS:
         streams.print_line(format_overview(program))
         return OK
-    if first in VERSION_WORDS:
+    if first in VERSION_FLAGS:
         from strongroom_node.cli.version import format_version_line
 
         streams.print_line(format_version_line())
         return OK
-    if f"-{first.lstrip('-')}" in INSTALL_WORDS:
+    if f"-{first.lstrip('-')}" in AUTOCOMPLETE_FLAGS:
         from strongroom_node.cli.completion import install_or_remove_hooks
 
         return install_or_remove_hooks(first.endswith("uninstall"), program, environment, streams)
@@ -133,7 +133,7 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
     from strongroom_node.cli.help import format_group_help
 
     text = format_group_help(program, match.name, group)
-    if any(word in HELP_WORDS for word in match.rest):
+    if any(word in HELP_FLAGS for word in match.rest):
         streams.print_line(text)
         return OK
     if match.rest:
@@ -145,7 +145,7 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
 def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:
     flags, streams, program = command.list_flags(), invocation.streams, invocation.program
     words = match.rest[: match.rest.index("--")] if "--" in match.rest else match.rest
-    if any(word in HELP_WORDS for word in words):
+    if any(word in HELP_FLAGS for word in words):
         from strongroom_node.cli.help import format_command_help
 
         streams.print_line(format_command_help(program, match.name, command, flags))

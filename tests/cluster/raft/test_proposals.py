@@ -21,7 +21,7 @@ def create_proposals(
     """
     abandoned: list[int] = []
     stats, loop = RaftStats(), asyncio.get_running_loop()
-    core = SimpleNamespace(abandon_proposal=abandoned.append, stalls=stalls or SimpleNamespace(excused_seconds=0.0))
+    core = SimpleNamespace(abandon_proposal=abandoned.append, stalls=stalls or SimpleNamespace(own_stall_seconds=0.0))
     proposals = InFlightProposals(SimpleNamespace(timings=RaftTimings(), stats=stats), core)
     futures = [loop.create_future() for _ in range(count)]
     for index, future in enumerate(futures, 1):
@@ -33,27 +33,27 @@ async def test_proposal_is_abandoned_after_the_commit_timeout() -> None:
     proposals, (resolved, waiting), abandoned, stats = create_proposals(2)
     resolve_proposal(resolved, 1)
     resolve_proposal(resolved, None)  # only the first result counts
-    proposals.expire(now() + RaftTimings().commit_seconds_max - 1, is_full=False)
+    proposals.expire(now() + RaftTimings().commit_seconds_max - 1, is_disk_full=False)
     assert not waiting.done()
-    proposals.expire(now() + RaftTimings().commit_seconds_max + 1, is_full=False)
+    proposals.expire(now() + RaftTimings().commit_seconds_max + 1, is_disk_full=False)
     assert resolved.result() == 1
     assert isinstance(waiting.exception(), ProposalTimedOut)
     assert (abandoned, stats.undecided) == ([2], 1)
 
 
 async def test_own_stalls_do_not_count_toward_the_commit_timeout() -> None:
-    stalls = SimpleNamespace(excused_seconds=100.0)
+    stalls = SimpleNamespace(own_stall_seconds=100.0)
     proposals, (waiting,), _, _ = create_proposals(1, stalls)
-    stalls.excused_seconds += 12
-    proposals.expire(now() + RaftTimings().commit_seconds_max + 11, is_full=False)
+    stalls.own_stall_seconds += 12
+    proposals.expire(now() + RaftTimings().commit_seconds_max + 11, is_disk_full=False)
     assert not waiting.done()
-    proposals.expire(now() + RaftTimings().commit_seconds_max + 13, is_full=False)
+    proposals.expire(now() + RaftTimings().commit_seconds_max + 13, is_disk_full=False)
     assert isinstance(waiting.exception(), ProposalTimedOut)
 
 
 async def test_proposal_times_out_sooner_on_a_full_disk() -> None:
     proposals, (waiting,), abandoned, _ = create_proposals(1)
-    proposals.expire(now() + DISK_FULL_TIMEOUT_SECONDS + 1, is_full=True)
+    proposals.expire(now() + DISK_FULL_TIMEOUT_SECONDS + 1, is_disk_full=True)
     assert isinstance(waiting.exception(), ProposalTimedOut)
     assert abandoned == [1]
 

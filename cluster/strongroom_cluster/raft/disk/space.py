@@ -109,7 +109,7 @@ class DiskOutlook:
     has_quorum_without_leader: bool = False  # the other voters can commit without this node
 
 
-def describe_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[str, DiskStatus]) -> str:
+def describe_disk_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[str, DiskStatus]) -> str:
     """Describe how much space must be free on which nodes, for clients whose writes are rejected.
 
     Peers do not report their disk size, so the message uses the largest reserve for them.

@@ -22,7 +22,7 @@ KEY_TEXT_BYTES_MAX: Final = 16 << 10
 RSA_BITS: Final = (2048, 3072, 4096)
 CURVES: Final[dict[int, ec.EllipticCurve]] = {256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
 CURVE_NAMES: Final = frozenset(curve.name for curve in CURVES.values())
-UNREADABLE: Final = (ValueError, TypeError, UnsupportedAlgorithm)
+_PARSE_ERRORS: Final = (ValueError, TypeError, UnsupportedAlgorithm)
 
 _NAMES: Final = {
     "rsa": ("rsa", 0),
@@ -70,7 +70,7 @@ def parse_public_key(text: str) -> PublicKey:
         if len(text) > KEY_TEXT_BYTES_MAX or kind not in _NAMES:
             raise ValueError
         return cast("PublicKey", serialization.load_ssh_public_key(text.encode()))
-    except UNREADABLE:
+    except _PARSE_ERRORS:
         supported = ", ".join(name for name in _NAMES if "-" in name)
         raise BadRequest(f"not a supported public key; the supported types are {supported}") from None
 
@@ -84,7 +84,7 @@ def parse_private_key(text: str) -> PrivateKey:
         load = serialization.load_ssh_private_key if "OPENSSH" in text else serialization.load_pem_private_key
         private = load(text.encode(), None, unsafe_skip_rsa_key_validation=True)
         validate_private_key(private)
-    except UNREADABLE:
+    except _PARSE_ERRORS:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
     is_curve_supported = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in CURVE_NAMES
     if not isinstance(private, PrivateKey) or not is_curve_supported:

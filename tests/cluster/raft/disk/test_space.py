@@ -15,7 +15,7 @@ from strongroom_cluster.raft.disk.space import (
     DiskStatus,
     assess_outlook,
     compute_reserve,
-    describe_shortage,
+    describe_disk_shortage,
 )
 
 COMMAND = msgpack.packb(("r", 1))
@@ -106,8 +106,8 @@ def test_reserve_scales_down_on_a_small_disk() -> None:
 def test_shortage_message_names_the_nodes_and_the_required_space() -> None:
     space = DiskSpace(compute_reserve(160 << 20))
     space.record_free_space(5 << 20)
-    assert describe_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
-    message = describe_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
+    assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
+    message = describe_disk_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
     assert message == "with 80 MiB free on n2 and n3 they go on"
 
 

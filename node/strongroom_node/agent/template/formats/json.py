@@ -36,21 +36,23 @@ def escape_character(match: re.Match[str]) -> str:
     return _SHORT_ESCAPES.get(character) or f"\\u{0xFFFD if is_invalid_byte(character) else ord(character):04x}"
 
 
-def _encode(value: Any, special: re.Pattern[str], indent: str, margin: str) -> str:
+def _encode(value: Any, special: re.Pattern[str], indent: str, line_prefix: str) -> str:
     if isinstance(value, Struct) and not isinstance(value, Time) and "String" in value.methods:  # a semantic version
         value = format_value(value)
     if isinstance(value, (Nil, Time)) or not isinstance(value, (list, dict, Struct)):
         return _encode_scalar(value, special)
-    inner_indent = margin + indent
+    inner_prefix = line_prefix + indent
     if isinstance(value, list):
-        brackets, parts = "[]", [_encode(item, special, indent, inner_indent) for item in value]
+        brackets, parts = "[]", [_encode(item, special, indent, inner_prefix) for item in value]
     else:
         entries = value.fields.items() if isinstance(value, Struct) else sort_items(_stringify_keys(value))
         brackets, colon = "{}", ": " if indent else ":"
         parts = [
-            _encode_scalar(key, special) + colon + _encode(item, special, indent, inner_indent) for key, item in entries
+            _encode_scalar(key, special) + colon + _encode(item, special, indent, inner_prefix) for key, item in entries
         ]
-    return brackets[0] + inner_indent + f",{inner_indent}".join(parts) + margin + brackets[1] if parts else brackets
+    return (
+        brackets[0] + inner_prefix + f",{inner_prefix}".join(parts) + line_prefix + brackets[1] if parts else brackets
+    )
 
 
 def _stringify_keys(mapping: dict[Any, Any]) -> dict[str, Any]:

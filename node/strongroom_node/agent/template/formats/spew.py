@@ -8,24 +8,24 @@ from strongroom_node.gotemplate.times import Time
 from strongroom_node.gotemplate.values import Nil, NilPointer, Struct, name_type, sort_items, to_bytes
 
 
-def dump_value(value: Any, margin: str = "\n") -> str:
-    """Describe a value. `margin` starts each further line."""
+def dump_value(value: Any, line_prefix: str = "\n") -> str:
+    """Describe a value. `line_prefix` starts each further line."""
     if value is None:
         return "(interface {}) <nil>"
-    header, inner_margin = f"({name_type(value)}) ", margin + " "
+    header, inner_prefix = f"({name_type(value)}) ", line_prefix + " "
     if isinstance(value, Nil):
         return f"{header.rstrip()}(<nil>)" if isinstance(value, NilPointer) else f"{header}<nil>"
     if isinstance(value, (str, list, dict)) and value:
         length = len(to_bytes(value) if isinstance(value, str) else value)
         header += f"(len={length} cap={length}) " if isinstance(value, list) else f"(len={length}) "
     if isinstance(value, list):
-        parts = [dump_value(item, inner_margin) for item in value]
+        parts = [dump_value(item, inner_prefix) for item in value]
     elif isinstance(value, dict):
         parts = [
-            f"{dump_value(key, inner_margin)}: {dump_value(item, inner_margin)}" for key, item in sort_items(value)
+            f"{dump_value(key, inner_prefix)}: {dump_value(item, inner_prefix)}" for key, item in sort_items(value)
         ]
     elif isinstance(value, Struct) and not isinstance(value, Time):
-        parts = [f"{name}: {dump_value(item, inner_margin)}" for name, item in value.fields.items()]
+        parts = [f"{name}: {dump_value(item, inner_prefix)}" for name, item in value.fields.items()]
     else:
         return header + (quote(value) if type(value) is str else format_value(value))
-    return header + "{" + ",".join(inner_margin + part for part in parts) + margin + "}"
+    return header + "{" + ",".join(inner_prefix + part for part in parts) + line_prefix + "}"

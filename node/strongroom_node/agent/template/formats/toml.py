@@ -14,7 +14,7 @@ from strongroom_node.gotemplate.times import RFC3339_NANO, Time
 from strongroom_node.gotemplate.values import AnyMap, Nil, Number, Struct, convert_number, name_type, sort_items
 
 _SPECIAL: Final = re.compile('["\\\\\0-\x1f\x7f]')
-_EVERY_EXPONENT: Final = range(-400, 400)
+_FIXED_POINT_EXPONENTS: Final = range(-400, 400)  # covers every float, so none uses scientific notation
 
 
 def encode_toml(value: Any) -> str:
@@ -50,19 +50,19 @@ def _list_entries(table: Any) -> list[tuple[str, Any]]:
 
 
 def _encode_table(table: Any, path: tuple[str, ...]) -> Iterator[str]:
-    margin = "  " * len(path)
+    indent = "  " * len(path)
     for key, value in _list_entries(table):
         if _is_table(value):
             if not path:
                 yield ""
-            yield f"{margin}[{'.'.join((*path, key))}]"
+            yield f"{indent}[{'.'.join((*path, key))}]"
             yield from _encode_table(value, (*path, key))
         elif _is_table_array(value):
             for item in value:
-                yield f"\n{margin}[[{'.'.join((*path, key))}]]"
+                yield f"\n{indent}[[{'.'.join((*path, key))}]]"
                 yield from _encode_table(item, (*path, key))
         else:
-            yield f"{margin}{key} = {_encode_inline(value)}"
+            yield f"{indent}{key} = {_encode_inline(value)}"
 
 
 def _encode_key(key: str) -> str:
@@ -85,7 +85,7 @@ def _encode_scalar(value: Any) -> str:
     if isinstance(value, int):
         return format_value(value)
     if isinstance(value, float):
-        text = format_float(value, _EVERY_EXPONENT) if math.isfinite(value) else str(value)
+        text = format_float(value, _FIXED_POINT_EXPONENTS) if math.isfinite(value) else str(value)
         return f"{text}.0" if value.is_integer() else text
     if isinstance(value, Time):
         return value.format(RFC3339_NANO)
