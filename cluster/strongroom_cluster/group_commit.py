@@ -19,7 +19,7 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull
 from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
 
-# A batch of 256 syncs in under a millisecond on common disks; 512 KiB is small enough not to delay heartbeats.
+# Common disks fsync 256 batched writes in under a millisecond; 512 KiB is small enough not to delay heartbeats.
 BATCH_WRITES_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 512 << 10
 

@@ -74,6 +74,6 @@ def resolve_proposal(future: asyncio.Future[int], index: int | None) -> None:
     if future.done():
         return
     if index is None:
-        future.set_exception(ProposalRejected("another leader's entry took the place of this one"))
+        future.set_exception(ProposalRejected("another leader overwrote this log entry"))
     else:
         future.set_result(index)

@@ -183,7 +183,7 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
     """After a 403, suggest logging in or show how to find the reason and the required policy."""
     program, print_note = context.program, context.streams.print_stderr
     if not context.resolve_token():
-        print_note(f'\nNo token was sent. To have one: "{program} login"')
+        print_note(f'\nNo token was sent. To log in: "{program} login"')
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if command.completes == "paths" and context.arguments else ""
         from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing
@@ -215,7 +215,7 @@ def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Com
             f'\n"{program} replication status"'
         )
     if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in match.rest):
-        return 'Many names, as of users and roles, have ASCII letters, digits, ".", "-", "_" and "@" only.'
+        return 'Many names, such as user and role names, allow ASCII letters, digits, ".", "-", "_" and "@" only.'
     return ""
 
 

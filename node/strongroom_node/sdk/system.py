@@ -62,7 +62,7 @@ class SystemView(Protocol):
         """Return the keys in HSMs and KMSs that the mount has a grant for. See `sdk/external_keys.py`."""
 
     def require_host_identity(self, advice: str) -> None:
-        """Raise BadRequest unless the mount may act as the node, which only mounts of the root namespace may.
+        """Raise BadRequest unless the mount may use the node's identity, as only mounts of the root namespace may.
 
         Call this before using the node's cloud credentials, service account, environment, files or Unix sockets.
         `advice` names what to set instead, such as "set access_key and secret_key".

@@ -20,7 +20,7 @@ IDLE_SECONDS: Final = 1.0
 
 
 class LogStream:
-    """A stream of new log lines. `changed` is called when it subscribes to the log or unsubscribes."""
+    """A stream of new log lines. `on_change` is called when it subscribes to the log or unsubscribes."""
 
     def __init__(
         self, log: ServerLog, level: str, render: Callable[[LogMessage], str], on_change: Callable[[], None]

@@ -186,7 +186,7 @@ class StoredKeyring:
                 cancelled = error
         stored.result()
         if self._keys.replacements != replacements:
-            raise CommitUnknown("another store took the place of the one that was written to")
+            raise CommitUnknown("the store was replaced during the write")
         with suppress(RootKeyInvalid):  # another node has rekeyed since; the next refresh detects that too
             self._keys.refresh()
         if cancelled is not None:

@@ -296,7 +296,7 @@ def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: F
     error_body = {"errors": ["1 error occurred:\n\t* unsupported path\n\n"]}
     vault.answer("PUT", "auth/userpass/users/jürgen", error_body, status=404)
     vault.answer("PUT", "auth/userpass/users/ada", error_body, status=404)
-    reason = "Many names, as of users and roles, have ASCII letters"
+    reason = "Many names, such as user and role names, allow ASCII letters"
     assert reason in strongroom("write", "auth/userpass/users/jürgen", "password=x").err
     assert reason not in strongroom("write", "auth/userpass/users/ada", "password=x").err
 

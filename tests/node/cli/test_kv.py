@@ -291,7 +291,7 @@ def test_permission_denied_prints_diagnostic_hints(strongroom, vault: FakeVault)
     assert outcome.err.endswith('"vault token lookup"\n')
     assert "p4ss" not in outcome.err
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss", VAULT_TOKEN="")
-    assert outcome.err.endswith('\nNo token was sent. To have one: "vault login"\n')
+    assert outcome.err.endswith('\nNo token was sent. To log in: "vault login"\n')
 
 
 def test_missing_version_and_cas_mismatch_get_version_hints(strongroom, v2: FakeVault) -> None:

@@ -105,7 +105,7 @@ class _RootRotation(_PluginRotation):
 
 
 async def rotate_static_role(engine: DatabaseEngine, role: StaticRole, store: StorePasswords) -> None:
-    """Rotate a role's password or key. The private key takes the place of the password in the role's record."""
+    """Rotate a role's password or key. The private key replaces the password in the role's record."""
     config = engine.get_config(role.db_name)
     if role.credential_type == "password":
         credential = engine.generate_password(role.credential_config, config)

@@ -48,7 +48,7 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
             yield warning("machine", text, "LimitMEMLOCK=infinity in the unit, IPC_LOCK for a container, or no swap.")
     files = hardening.raise_file_limit() + hardening.FILES_RESERVED
     if files < FILES_MIN:
-        text = f"only {files} files may be open, and each client takes one"
+        text = f"the open file limit is only {files}, and each client connection uses one file descriptor"
         yield warning("machine", text, "LimitNOFILE=65536 in the unit, or `ulimit -n 65536` before the start.")
 
 
@@ -76,7 +76,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         yield failure("storage", text, "Free disk space, or use a larger disk.")
     kind = find_file_system_type(ancestor.resolve(), _MOUNTS.read_text(errors="replace"))
     if kind in _NETWORK_FILE_SYSTEMS:
-        text = f"{ancestor} is on another machine's disk ({kind}), where the store can become corrupt"
+        text = f"{ancestor} is on a network file system ({kind}), where the store can become corrupt"
         yield failure("storage", text, "Use a local disk. The cluster replicates the data.")
     elif kind in {"tmpfs", "ramfs"}:
         text = f"{ancestor} is in memory ({kind}), and empty when the machine has been restarted"

@@ -56,7 +56,7 @@ CONSTANT_RESPONSE_FIELDS: Final[Mapping[str, Field]] = {
 
 
 class GCPConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The base of a mount's configuration. Without credentials, the mount acts as the node."""
+    """The base of a mount's configuration. Without credentials, the mount uses the node's own."""
 
     credentials: ServiceAccountKey | None = None
     schedule: RootSchedule = RootSchedule()

@@ -23,7 +23,7 @@ _ROLE_TEXTS: Final = ("policy_document", "user_path", "permissions_boundary_arn"
 def convert(mount: SourceMount) -> None:
     """Convert the configuration, the roles and the static roles."""
     if record := mount.get("config/root"):
-        with mount.item("config/root", is_essential=True) as item:  # without it, the mount would act as the node
+        with mount.item("config/root", is_essential=True) as item:  # or the mount would use the node's credentials
             ROOT.put(item.tx, "", None, _read_root(item.read_json(record)))
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:

@@ -26,7 +26,7 @@ _PASSWORD_SECONDS: Final = 10 * 365 * 86400.0
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     if record := mount.get("config"):
-        with mount.item("config", is_essential=True) as item:  # without it, the mount would act as the node
+        with mount.item("config", is_essential=True) as item:  # or the mount would use the node's credentials
             config = _read_config(item, item.read_json(record), mount.conversion.now)
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)

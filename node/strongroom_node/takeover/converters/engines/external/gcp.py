@@ -41,7 +41,7 @@ _KEY_NAME: Final = re.compile(r"projects/(?P<project>[^/]+)/serviceAccounts/(?P<
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the accounts. Our storage prefixes are the same as Vault's."""
     if record := mount.get("config"):
-        with mount.item("config", is_essential=True) as item:  # without it, the mount would act as the node
+        with mount.item("config", is_essential=True) as item:  # or the mount would use the node's credentials
             config = _read_config(item.read_json(record), mount.conversion.now)
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)
