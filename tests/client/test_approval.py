@@ -146,7 +146,7 @@ def test_download_does_not_return_the_wrapping_token_as_its_content(team):
         team.root.with_token(team.auth["ann"]["client_token"]).open("GET", "kv/data/db")
 
 
-async def test_async_client_raises_unless_it_is_told_to_wait(team):
+async def test_async_client_raises_unless_configured_to_wait_for_approval(team):
     class ApprovingClock(SystemClock):
         async def sleep(self, seconds):
             if seconds != 2:  # not a poll

@@ -103,7 +103,7 @@ def test_shipped_stanzas_leave_a_cluster_with_unseal_keys_intact(tmp_path):
         assert "userpass/" not in cluster.root(cluster.leader(), "GET", "sys/auth").data
 
 
-def takes(command, **environment):
+def assert_succeeds(command, **environment):
     done = subprocess.run(command, env=environment, check=False, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -114,13 +114,15 @@ def test_docker_compose_accepts_the_compose_files(name):
     compose = package("docker-compose")
     modules = {"PYTHONPATH": str(compose.path("/usr/lib/python3/dist-packages"))}
     modules["SEAL_KEY"] = "key"
-    takes([compose.program, "--file", COMPOSE / f"{name}.yml", "config", "--quiet"], **compose.environment, **modules)
+    assert_succeeds(
+        [compose.program, "--file", COMPOSE / f"{name}.yml", "config", "--quiet"], **compose.environment, **modules
+    )
 
 
 @pytest.mark.slow
 def test_haproxy_accepts_the_compose_configuration():
     haproxy = package("haproxy")
-    takes([haproxy.program, "-c", "-f", COMPOSE / "config/haproxy.cfg"], **haproxy.environment)
+    assert_succeeds([haproxy.program, "-c", "-f", COMPOSE / "config/haproxy.cfg"], **haproxy.environment)
 
 
 def test_nodes_trust_the_proxy_protocol_from_the_balancer_address():

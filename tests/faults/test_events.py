@@ -25,7 +25,7 @@ async def test_subscribers_resume_through_workers(tmp_path):
         await check_events(cluster, rate=100, writes=200)
 
 
-async def test_subscriber_with_tls_is_told_when_its_node_stops(tmp_path):
+async def test_subscriber_with_tls_is_notified_when_its_node_stops(tmp_path):
     with running_tls_cluster(tmp_path) as cluster:
         standby = cluster.standbys()[0]
         cluster.root(standby, "PUT", "sys/mounts/events", {"type": "kv"})

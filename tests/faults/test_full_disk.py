@@ -121,7 +121,7 @@ def test_slowly_filling_disks_reject_writes_and_keep_serving_reads(tmp_path: Pat
                 for disk in disks:
                     disk.resize(LARGE)
                 before = len(load.acknowledged)
-                cluster.wait(lambda: len(load.acknowledged) > before + 100, "writes go on", 60)
+                cluster.wait(lambda: len(load.acknowledged) > before + 100, "writes are acknowledged", 60)
                 load.stop()
                 assert_no_loss(cluster, load)
                 assert any("disk nearly full" in node.log for node in cluster)
@@ -143,7 +143,9 @@ def test_suddenly_full_disks_lose_no_acknowledged_write(tmp_path: Path, left_byt
                 for turn in range(3):
                     before, rejected = len(load.acknowledged), len(load.rejections)
                     cluster.wait(
-                        lambda before=before: len(load.acknowledged) > before + 100 * turn + 20, "writes go on", 60
+                        lambda before=before: len(load.acknowledged) > before + 100 * turn + 20,
+                        "writes are acknowledged",
+                        60,
                     )
                     for disk in disks:
                         disk.fill(left_bytes)
@@ -153,9 +155,9 @@ def test_suddenly_full_disks_lose_no_acknowledged_write(tmp_path: Path, left_byt
                     for disk in disks:
                         disk.empty()
                 before = len(load.acknowledged)
-                cluster.wait(lambda: len(load.acknowledged) > before + 100, "writes go on", 60)
+                cluster.wait(lambda: len(load.acknowledged) > before + 100, "writes are acknowledged", 60)
                 load.stop()
-                cluster.wait(lambda: all(can_write(cluster, node) for node in cluster), "every node is well", 60)
+                cluster.wait(lambda: all(can_write(cluster, node) for node in cluster), "every node accepts writes", 60)
                 assert_no_loss(cluster, load)
         finally:
             cluster.close()
@@ -179,7 +181,7 @@ def test_full_disk_error_states_the_required_space_and_writes_resume(tmp_path: P
             for disk in disks:
                 disk.empty()
                 disk.fill(45 << 20)
-            cluster.wait(lambda: can_write(cluster, cluster["n0"]), "writes go on")
+            cluster.wait(lambda: can_write(cluster, cluster["n0"]), "writes are acknowledged")
         finally:
             cluster.close()
 
@@ -193,20 +195,20 @@ def test_cluster_fails_over_when_only_the_leaders_disk_is_full(tmp_path: Path) -
             prepare(cluster)
             cluster.activate(cluster["n0"])
             with Load(cluster) as load:
-                cluster.wait(lambda: len(load.acknowledged) > 50, "writes go on", 60)
+                cluster.wait(lambda: len(load.acknowledged) > 50, "writes are acknowledged", 60)
                 disk.fill()
                 cluster.wait(
-                    lambda: "disk full" in cluster["n0"].log or "nearly full" in cluster["n0"].log, "it is full"
+                    lambda: "disk full" in cluster["n0"].log or "nearly full" in cluster["n0"].log, "the disk is full"
                 )
                 cluster.wait(lambda: cluster.leader().name != "n0", "another node leads")
                 before = len(load.acknowledged)
-                cluster.wait(lambda: len(load.acknowledged) > before + 100, "writes go on", 60)
+                cluster.wait(lambda: len(load.acknowledged) > before + 100, "writes are acknowledged", 60)
                 assert _can_read(cluster, cluster["n1"])
                 assert _can_read(cluster, cluster["n2"])
                 disk.empty()
-                cluster.wait(lambda: "disk has space again" in cluster["n0"].log, "it has space again")
+                cluster.wait(lambda: "disk has space again" in cluster["n0"].log, "the disk has space again")
                 load.stop()
-                cluster.wait(lambda: all(can_write(cluster, node) for node in cluster), "every node is well", 60)
+                cluster.wait(lambda: all(can_write(cluster, node) for node in cluster), "every node accepts writes", 60)
                 assert_no_loss(cluster, load)
         finally:
             cluster.close()

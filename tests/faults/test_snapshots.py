@@ -330,7 +330,7 @@ def test_snapshot_under_load_is_point_in_time_consistent(cluster: KVCluster) -> 
     try:
         archives = []
         for node in (*cluster, *cluster):
-            cluster.eventually(lambda: done[0] >= 5 + 5 * len(archives), "writes go on")
+            cluster.eventually(lambda: done[0] >= 5 + 5 * len(archives), "writes are acknowledged")
             before = done[0]
             archives.append((before, save(node), done[0]))
     finally:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from statistics import quantiles
 
 from sim import world as sim
-from sim.calm import calm, elected
+from sim.fault_free import build_fault_free_world, wait_for_leader
 
 from strongroom_cluster.raft.timeouts import RaftTimings
 
@@ -34,8 +34,8 @@ def simulate(nodes: int, round_trip_ms: float, multiplier: int = 1, seconds: flo
     default_timings = sim.TIMINGS
     sim.TIMINGS = RaftTimings(tick_seconds=default_timings.tick_seconds).scaled(multiplier)
     try:
-        world = calm(nodes, delay_mean=round_trip_ms / 2000, sync_mean=SYNC_SECONDS, registers=8)
-        elected(world)
+        world = build_fault_free_world(nodes, delay_mean=round_trip_ms / 2000, sync_mean=SYNC_SECONDS, registers=8)
+        wait_for_leader(world)
         world.run_for(1)
         terms = world.counts["terms"]
         world.history.operations.clear()

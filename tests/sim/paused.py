@@ -1,7 +1,7 @@
 """A simulated cluster that has settled and is then paused, so that a test delivers every message itself."""
 
 import msgpack
-from sim.calm import calm, elected
+from sim.fault_free import build_fault_free_world, wait_for_leader
 
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.core import RaftCore
@@ -15,8 +15,8 @@ class PausedCluster:
     """A leader, its voting `followers` and its `learners`. All have applied `index`. Messages are only recorded."""
 
     def __init__(self, voters: int = 3, learners: int = 0) -> None:
-        self.world = calm(voters + learners)
-        self.leader = elected(self.world)
+        self.world = build_fault_free_world(voters + learners)
+        self.leader = wait_for_leader(self.world)
         others = [node.core for node in self.world.nodes.values() if node.core is not self.leader]
         self.learners = others[:learners]
         self.followers = others[learners:]

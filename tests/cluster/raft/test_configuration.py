@@ -4,7 +4,7 @@ import math
 
 import pytest
 import structlog
-from sim.calm import calm
+from sim.fault_free import build_fault_free_world
 from sim.paused import PausedCluster
 from sim.world import World
 from structlog.testing import capture_logs
@@ -18,7 +18,7 @@ from .test_store import fill, start_cluster
 
 def start_simulation(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
     """Return a simulated cluster, its leader and its followers."""
-    world = calm(nodes)
+    world = build_fault_free_world(nodes)
     cores = [node.core for node in world.nodes.values()]
     assert world.run_for(5, lambda: any(core.raft.is_established_leader for core in cores))
     world.run_for(0.3)

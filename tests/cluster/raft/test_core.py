@@ -2,7 +2,7 @@
 
 import msgpack
 import pytest
-from sim.calm import calm, elected, leader
+from sim.fault_free import build_fault_free_world, leader, wait_for_leader
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members, MembershipChangeRejected, encode_members
@@ -14,8 +14,8 @@ COMMAND = msgpack.packb(("r", 1))
 
 
 def test_proposal_resolves_once_it_is_durable_and_applied() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     results: list[int | None] = []
     index = leader_core.propose(COMMAND, results.append)
     assert not results
@@ -28,8 +28,8 @@ def test_proposal_resolves_once_it_is_durable_and_applied() -> None:
 
 
 def test_single_node_does_not_commit_before_its_own_sync() -> None:
-    world = calm(1)
-    leader_core = elected(world)
+    world = build_fault_free_world(1)
+    leader_core = wait_for_leader(world)
     world.run_for(0.1)
     results: list[int | None] = []
     index = leader_core.propose(COMMAND, results.append)
@@ -41,8 +41,8 @@ def test_single_node_does_not_commit_before_its_own_sync() -> None:
 
 
 def test_exception_in_apply_stops_the_node() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     victim = next(node for node in world.nodes.values() if node.core is not leader_core)
 
     def raise_error(*_arguments: object) -> None:
@@ -64,8 +64,8 @@ def test_exception_in_apply_stops_the_node() -> None:
 
 
 def test_partitioned_leader_steps_down_and_serves_no_read() -> None:
-    world = calm()
-    old = elected(world)
+    world = build_fault_free_world()
+    old = wait_for_leader(world)
     world.run_for(0.5)
     term = old.raft.term
     others = [name for name in world.nodes if name != old.name]
@@ -76,7 +76,7 @@ def test_partitioned_leader_steps_down_and_serves_no_read() -> None:
     lost_index = old.propose(msgpack.packb(("r", 2)), results.append)
     world.run_for(0.4)
     assert not old.raft.is_leader
-    new = elected(world, others)
+    new = wait_for_leader(world, others)
     assert new.raft.term == term + 1
     assert read_results == [None]
     world.run_for(2)
@@ -92,8 +92,8 @@ def test_partitioned_leader_steps_down_and_serves_no_read() -> None:
 
 
 def test_membership_changes_are_serialized_and_cannot_remove_the_leader() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     results: list[int | None] = []
     names = sorted(leader_core.configuration.members.voters)
     with pytest.raises(ProposalRejected, match="transfer leadership"):
@@ -118,8 +118,8 @@ def test_membership_changes_are_serialized_and_cannot_remove_the_leader() -> Non
 
 
 def test_progress_of_an_unreachable_removed_node_is_dropped_after_a_timeout() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     offline = next(name for name in world.nodes if name != leader_core.name)
     world.nodes[offline].crash(is_power_cut=False)
     leader_core.change_members(leader_core.configuration.members.without(offline), lambda _index: None)
@@ -132,8 +132,8 @@ def test_progress_of_an_unreachable_removed_node_is_dropped_after_a_timeout() ->
 
 def test_readded_node_starts_with_match_index_zero() -> None:
     """The node may have lost its disk, so its earlier acknowledgements must not count."""
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     world.run_for(0.2)
     offline = next(name for name in world.nodes if name != leader_core.name)
     world.nodes[offline].crash(is_power_cut=False)
@@ -146,8 +146,8 @@ def test_readded_node_starts_with_match_index_zero() -> None:
 
 
 def test_membership_survives_a_restart() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     leader_core.change_members(leader_core.configuration.members.with_learner("n9", "h:9"), lambda _index: None)
     world.run_for(0.3)
     node = world.nodes[leader_core.name]
@@ -158,8 +158,8 @@ def test_membership_survives_a_restart() -> None:
 
 def test_overwritten_membership_entry_is_replaced_by_the_new_one() -> None:
     """A leader of a newer term can overwrite one membership entry with another at the same index."""
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     world.run_for(0.3)
     node = next(node for node in world.nodes.values() if node.core is not leader_core)
     core, index, term = node.core, node.core.journal.last_index, node.core.raft.term
@@ -176,8 +176,8 @@ def test_overwritten_membership_entry_is_replaced_by_the_new_one() -> None:
 
 
 def test_leadership_transfer_is_faster_than_an_election() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     world.run_for(0.3)
     target = next(name for name in world.nodes if name != leader_core.name)
     start_time = world.clock
@@ -191,8 +191,8 @@ def test_leadership_transfer_is_faster_than_an_election() -> None:
 
 
 def test_vote_request_does_not_disrupt_a_healthy_leader() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     world.run_for(0.3)
     term = leader_core.raft.term
     other = next(name for name in world.nodes if name != leader_core.name)
@@ -204,27 +204,27 @@ def test_vote_request_does_not_disrupt_a_healthy_leader() -> None:
 
 
 def test_abandoned_proposal_makes_the_leader_step_down() -> None:
-    world = calm(sync_mean=0.001)
-    leader_core = elected(world)
+    world = build_fault_free_world(sync_mean=0.001)
+    leader_core = wait_for_leader(world)
     results: list[int | None] = []
     index = leader_core.propose(COMMAND, results.append)
     leader_core.abandon_proposal(index)
     assert not leader_core.raft.is_leader
-    new_leader = elected(world)
+    new_leader = wait_for_leader(world)
     assert new_leader.raft.applied_index >= index
     assert not results
 
 
 def test_second_bootstrap_is_rejected() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     with pytest.raises(ProposalRejected):
         leader_core.bootstrap(Members({"x": "h:1"}))
 
 
 def test_conflict_with_a_committed_entry_stops_the_follower() -> None:
-    world = calm()
-    leader_core = elected(world)
+    world = build_fault_free_world()
+    leader_core = wait_for_leader(world)
     world.run_for(0.3)
     node = next(node for node in world.nodes.values() if node.core is not leader_core)
     index = node.core.raft.commit_index

@@ -1,7 +1,7 @@
 """Elections in a cluster with a simulated clock and network."""
 
 import pytest
-from sim.calm import calm, elected
+from sim.fault_free import build_fault_free_world, wait_for_leader
 from sim.paused import PausedCluster, sync
 
 from strongroom_cluster.raft import messages
@@ -10,8 +10,8 @@ from strongroom_cluster.raft import messages
 @pytest.mark.integration
 def test_simultaneous_election_timeouts_do_not_split_the_vote() -> None:
     for seed in range(20):
-        world = calm(seed=seed)
-        old = elected(world)
+        world = build_fault_free_world(seed=seed)
+        old = wait_for_leader(world)
         world.run_for(0.31)  # no message is in flight at this time
         world.nodes[old.name].crash(is_power_cut=False)
         others = [node for node in world.nodes.values() if node.core is not None]
@@ -20,13 +20,13 @@ def test_simultaneous_election_timeouts_do_not_split_the_vote() -> None:
             node.core.raft.election_deadline = world.clock - 1
         for node in others:
             node._pump()
-        new = elected(world, [node.name for node in others])
+        new = wait_for_leader(world, [node.name for node in others])
         assert new.raft.term == term + 1
 
 
 def test_vote_of_a_node_that_is_not_a_voter_is_not_counted() -> None:
-    world = calm()
-    old = elected(world)
+    world = build_fault_free_world()
+    old = wait_for_leader(world)
     world.run_for(0.3)
     candidate = next(node.core for node in world.nodes.values() if node.name != old.name)
     candidate.receive(old.name, messages.TimeoutNow(old.raft.term))

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 import structlog
-from sim.calm import calm
+from sim.fault_free import build_fault_free_world
 from sim.world import World
 from structlog.testing import capture_logs
 
@@ -16,7 +16,7 @@ PAGE = Path(__file__).parents[3] / "docs" / "reference" / "log-events.md"
 
 
 def start_cluster() -> World:
-    world = calm()
+    world = build_fault_free_world()
     structlog.reset_defaults()  # the simulator disables logging
     with capture_logs():
         assert world.run_for(5, lambda: any(node.core.raft.is_established_leader for node in world.nodes.values()))

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sim.calm import calm, elected
+from sim.fault_free import build_fault_free_world, wait_for_leader
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.membership import (
@@ -41,8 +41,8 @@ def test_first_release_can_read_the_membership_until_the_format_is_raised() -> N
 
 
 def test_the_leader_raises_the_format_when_the_last_member_is_upgraded() -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     others = sorted(name for name in world.nodes if name != leader.name)
     world.run_for(0.3)
     before = leader.journal.last_index

@@ -1,15 +1,15 @@
 """Stalled event loops in the simulator: which of them cause an election, and how soon."""
 
 import pytest
-from sim.calm import calm, elected, leader
+from sim.fault_free import build_fault_free_world, leader, wait_for_leader
 
 from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 
 def start_cluster(nodes=3, seed=1):
     """Return a stable simulated cluster, its leader and its followers."""
-    world = calm(nodes, seed)
-    name = elected(world).name
+    world = build_fault_free_world(nodes, seed)
+    name = wait_for_leader(world).name
     world.run_for(0.5)
     return world, world.nodes[name], [node for node in world.nodes.values() if node.name != name]
 

@@ -203,7 +203,7 @@ async def test_invalid_parameter_is_rejected_before_the_upgrade(node, query):
     assert await get_rejection_status(node, "root", **query) == 400
 
 
-async def test_subscriber_that_falls_out_of_the_window_is_told(node, monkeypatch):
+async def test_subscriber_that_falls_out_of_the_window_is_notified(node, monkeypatch):
     monkeypatch.setattr(log_module, "WINDOW_EVENTS", 4)
     async with node.subscribe("root") as subscriber:
         with node.log.view.transaction() as tx:

@@ -68,7 +68,7 @@ async def test_invalid_frame_closes_only_its_connection(node, data, code):
         assert await other.receive_path() == "secret/data/app"
 
 
-async def test_client_that_does_not_read_is_told_and_delays_no_other(node, monkeypatch):
+async def test_client_that_does_not_read_is_notified_and_delays_no_other(node, monkeypatch):
     monkeypatch.setattr(websocket, "STALL_SECONDS_MAX", 0.05)
     client = await node.edge.connect()
     await client.get(PATH, *HANDSHAKE)

@@ -74,7 +74,7 @@ async def test_manual_is_not_served_with_the_ui_disabled(built_site):
         assert (await (await node.connect()).get("/ui/manual/")).status == 404
 
 
-async def test_installation_without_the_site_says_so_and_hides_the_link(site):
+async def test_installation_without_the_site_reports_it_missing_and_hides_the_link(site):
     async with edge(ui=True) as node:
         client = await node.connect()
         assert b'name="manual"' not in (await client.get("/ui/")).body

@@ -52,7 +52,7 @@ def test_only_one_module_uses_web_storage():
 
 
 @pytest.mark.parametrize("is_disabled", [True, False])
-async def test_the_page_says_whether_session_storage_is_disabled(is_disabled):
+async def test_the_page_declares_whether_session_storage_is_disabled(is_disabled):
     async with edge(ui=True, disable_ui_session_storage=is_disabled) as node:
         page = (await (await node.connect()).get("/ui/")).body
         assert (b'<meta name="disable-session-storage">' in page) == is_disabled

@@ -193,7 +193,7 @@ async def test_unusable_stanza_stops_the_start_before_anything_is_written(tmp_pa
     assert (finding.about, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
 
 
-async def test_empty_node_without_a_variable_or_a_reachable_peer_says_how_to_rejoin(tmp_path):
+async def test_empty_node_without_a_variable_or_a_reachable_peer_explains_how_to_rejoin(tmp_path):
     retry_join = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
     with pytest.raises(ConfigInvalid, match=r"FIRST_PASSWORD is not set\. .*start one of its nodes first"):
         async with running_node(write_config(tmp_path, ADMINISTRATOR, "raft", storage_settings=retry_join), {}):
@@ -209,7 +209,7 @@ async def test_initialized_node_ignores_the_stanzas_and_their_variables(tmp_path
 
 
 @pytest.mark.integration
-async def test_node_waits_for_an_unreachable_peer_says_why_and_rejects_init(tmp_path):
+async def test_node_waits_for_an_unreachable_peer_logs_the_reason_and_rejects_init(tmp_path):
     peer = f"http://127.0.0.1:{free_port()}"
     path = write_config(tmp_path, TOKEN, "raft", storage_settings=f'retry_join {{ leader_api_addr = "{peer}" }}')
     async with running_node(path, waits=False) as node:
@@ -222,7 +222,7 @@ async def test_node_waits_for_an_unreachable_peer_says_why_and_rejects_init(tmp_
 
 
 @pytest.mark.integration
-async def test_dev_server_runs_the_requests(tmp_path):
+async def test_dev_server_runs_the_requests_of_initialize_stanzas(tmp_path):
     (tmp_path / "dev.hcl").write_text(format_request("sys/mounts/x", type="kv") + "workers = 0")
     flags = {"dev": True, "dev_root_token_id": "root", "dev_listen_address": "127.0.0.1:0"}
     async with running_node(str(tmp_path / "dev.hcl"), **flags) as node:

@@ -113,7 +113,7 @@ async def test_hanging_receiver_delays_neither_writes_nor_another_webhook_nor_it
     assert hook.node.core.webhooks.store.view.walk() == []
 
 
-async def test_full_queue_drops_new_events_and_tells_the_receiver_once(hook, monkeypatch):
+async def test_full_queue_drops_new_events_and_notifies_the_receiver_once(hook, monkeypatch):
     monkeypatch.setattr(store, "QUEUE_EVENTS_MAX", 3)
     await hook.receiver.close()
     await hook.create()

@@ -264,7 +264,8 @@ def test_killed_worker_loses_no_acknowledged_write(nodes: KVCluster, node: KVNod
         try:
             for _ in range(2):
                 nodes.eventually(
-                    lambda start_count=len(acknowledged): len(acknowledged) >= start_count + 20, "writes go on"
+                    lambda start_count=len(acknowledged): len(acknowledged) >= start_count + 20,
+                    "writes are acknowledged",
                 )
                 victim = workers(node)[0]
                 os.kill(victim, signal.SIGKILL)

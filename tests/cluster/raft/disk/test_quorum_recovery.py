@@ -6,7 +6,7 @@ from pathlib import Path
 import msgpack
 import pytest
 from cluster.raft.test_store import fill, read, start_cluster
-from sim.calm import calm
+from sim.fault_free import build_fault_free_world
 from sim.world import World
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
@@ -222,7 +222,7 @@ def test_survivors_with_diverged_logs_converge_and_keep_acknowledged_writes(
 
     One node has uncommitted entries as a partitioned leader, one has all entries, and one lags.
     """
-    world = calm(5)
+    world = build_fault_free_world(5)
     assert world.run_for(5, lambda: find_leader(world, set(world.nodes)) is not None)
     stray = find_leader(world, set(world.nodes))
     write(world, stray, 5)

@@ -2,7 +2,7 @@
 
 import msgpack
 import pytest
-from sim.calm import calm
+from sim.fault_free import build_fault_free_world
 from sim.world import SimNode, World
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
@@ -139,7 +139,7 @@ def test_leader_assesses_whether_a_quorum_has_disk_space(
 
 @pytest.mark.parametrize("part", ["journal", "store"])
 def test_leader_with_a_full_disk_acknowledges_nothing_and_transfers_leadership(part: str) -> None:
-    world = calm()
+    world = build_fault_free_world()
     old_leader = wait_for_leader(world)
     fill(old_leader, part)
     results = write(old_leader)
@@ -170,7 +170,7 @@ def test_leader_with_a_full_disk_acknowledges_nothing_and_transfers_leadership(p
 
 @pytest.mark.integration
 def test_leader_with_low_disk_space_completes_writes_in_flight() -> None:
-    world = calm()
+    world = build_fault_free_world()
     old_leader = wait_for_leader(world)
     for node in world.nodes.values():
         fill(node, "low")
@@ -194,7 +194,7 @@ def test_leader_with_low_disk_space_completes_writes_in_flight() -> None:
 
 @pytest.mark.integration
 def test_leader_keeps_serving_reads_when_all_disks_are_full() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader = wait_for_leader(world)
     for node in world.nodes.values():
         fill(node, "journal", "store", "ballot", "snapshot")
@@ -219,7 +219,7 @@ def test_leader_keeps_serving_reads_when_all_disks_are_full() -> None:
 
 def test_no_write_is_accepted_until_an_abandoned_proposal_is_applied() -> None:
     """A transaction opened in between could not see the abandoned write, but would be ordered after it."""
-    world = calm(1)
+    world = build_fault_free_world(1)
     node = wait_for_leader(world)
     fill(node)
     write(node)
@@ -235,7 +235,7 @@ def test_no_write_is_accepted_until_an_abandoned_proposal_is_applied() -> None:
 
 
 def test_leader_rejects_writes_but_keeps_leadership_when_too_many_followers_have_full_disks() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader = wait_for_leader(world)
     for node in list_other_nodes(world, leader):
         fill(node)
@@ -259,7 +259,7 @@ def test_leader_rejects_writes_but_keeps_leadership_when_too_many_followers_have
 
 @pytest.mark.integration
 def test_follower_with_a_full_disk_does_not_block_commits_and_catches_up() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader = wait_for_leader(world)
     full = list_other_nodes(world, leader)[0]
     fill(full)
@@ -281,7 +281,7 @@ def test_follower_with_a_full_disk_does_not_block_commits_and_catches_up() -> No
 
 
 def test_follower_with_a_full_disk_does_not_become_leader() -> None:
-    world = calm()
+    world = build_fault_free_world()
     old_leader = wait_for_leader(world)
     full, other = list_other_nodes(world, old_leader)
     fill(full)
@@ -300,7 +300,7 @@ def test_follower_with_a_full_disk_does_not_become_leader() -> None:
 
 
 def test_leader_that_cannot_write_its_first_entry_steps_down() -> None:
-    world = calm(full_seconds_max=9)
+    world = build_fault_free_world(full_seconds_max=9)
     old_leader = wait_for_leader(world)
     second, third = list_other_nodes(world, old_leader)
     fill(second)
@@ -312,7 +312,7 @@ def test_leader_that_cannot_write_its_first_entry_steps_down() -> None:
 
 def test_unwritten_entries_of_a_node_with_a_full_disk_do_not_block_an_election() -> None:
     """The leader crashes. One follower has its last entries only in memory, and the other does not have them."""
-    world = calm()
+    world = build_fault_free_world()
     old_leader = wait_for_leader(world)
     full, behind = list_other_nodes(world, old_leader)
     world._cut = {(old_leader.name, behind.name)}
@@ -337,7 +337,7 @@ def wait_until_leader(world: World, node: SimNode) -> bool:
 
 
 def test_vote_is_not_granted_if_it_cannot_be_persisted() -> None:
-    world = calm()
+    world = build_fault_free_world()
     old_leader = wait_for_leader(world)
     second, third = list_other_nodes(world, old_leader)
     for node in (second, third):
@@ -358,7 +358,7 @@ def test_vote_is_not_granted_if_it_cannot_be_persisted() -> None:
 
 
 def test_leader_steps_down_even_if_the_higher_term_cannot_be_persisted() -> None:
-    world = calm()
+    world = build_fault_free_world()
     old_leader = wait_for_leader(world)
     term = old_leader.core.raft.term
     fill(old_leader, "ballot")
@@ -374,7 +374,7 @@ def test_leader_steps_down_even_if_the_higher_term_cannot_be_persisted() -> None
 
 @pytest.mark.integration
 def test_snapshot_is_not_resent_continuously_to_a_follower_with_a_full_disk() -> None:
-    world = calm(trailing=5)
+    world = build_fault_free_world(trailing=5)
     leader = wait_for_leader(world)
     follower = list_other_nodes(world, leader)[0]
     follower.crash(is_power_cut=False)
@@ -406,7 +406,7 @@ def test_snapshot_is_not_resent_continuously_to_a_follower_with_a_full_disk() ->
 
 
 def test_bootstrap_fails_on_a_full_disk() -> None:
-    world = calm(1)
+    world = build_fault_free_world(1)
     node = world.nodes["n0"]
     node.crash(is_power_cut=True)
     node.disk.__init__(node.crash_point, node._has_room)

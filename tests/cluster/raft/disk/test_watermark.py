@@ -8,7 +8,7 @@ from pathlib import Path
 import msgpack
 import pytest
 from cluster.raft.test_store import fill, read, start_cluster
-from sim.calm import calm, elected
+from sim.fault_free import build_fault_free_world, wait_for_leader
 from sim.paused import PausedCluster
 from support.harness.faults.torn_journal import cut
 from support.harness.polling import wait_until
@@ -55,8 +55,8 @@ def isolate(world, name: str) -> None:
 @pytest.mark.parametrize("is_power_cut", [False, True])
 @pytest.mark.parametrize("count", [1, 7, 1000])
 def test_follower_recovers_lost_entries_from_the_same_leader(count: int, is_power_cut: bool) -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     commit_writes(world, leader, 30)
     world.run_for(0.2)
     victim = next(node for node in world.nodes.values() if node.core is not leader)
@@ -73,8 +73,8 @@ def test_follower_recovers_lost_entries_from_the_same_leader(count: int, is_powe
 
 
 def test_follower_that_lost_acknowledged_entries_does_not_vote_for_a_node_without_them() -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     victim, behind = (node for node in world.nodes.values() if node.core is not leader)
     isolate(world, behind.name)
     commit_writes(world, leader, 5)  # only the leader and the victim have them
@@ -86,14 +86,14 @@ def test_follower_that_lost_acknowledged_entries_does_not_vote_for_a_node_withou
     assert not world.run_for(5, lambda: victim.core.raft.is_leader or behind.core.raft.is_leader)
     assert not serves_reads(world, victim.core)
     world.nodes[leader.name].start()
-    assert elected(world).name == leader.name
+    assert wait_for_leader(world).name == leader.name
     assert world.run_for(2, lambda: not victim.core.journal.acknowledged.is_missing)
     world.check()
 
 
 def test_lost_entries_count_toward_a_quorum_only_after_they_are_replicated_again() -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     commit_writes(world, leader, 10)
     victim = next(node for node in world.nodes.values() if node.core is not leader)
     victim.crash(is_power_cut=True)
@@ -118,8 +118,8 @@ def test_lost_entries_count_toward_a_quorum_only_after_they_are_replicated_again
 
 def test_lost_uncommitted_entries_are_superseded_by_a_new_leader() -> None:
     """The first entry of the new leader shows that the lost entries were never committed."""
-    world = calm()
-    old_leader = elected(world)
+    world = build_fault_free_world()
+    old_leader = wait_for_leader(world)
     commit_writes(world, old_leader, 3)
     victim, other = (node for node in world.nodes.values() if node.core is not old_leader)
     world._cut = {(victim.name, old_leader.name), (other.name, old_leader.name), (old_leader.name, other.name)}
@@ -134,7 +134,7 @@ def test_lost_uncommitted_entries_are_superseded_by_a_new_leader() -> None:
     world.nodes[old_leader.name].disk.mark.end = LogEnd(1, 1)  # as if it had never had them
     world._cut.clear()
     world.nodes[old_leader.name].start()
-    elected(world)
+    wait_for_leader(world)
     victim.start()
     assert victim.core.journal.acknowledged.is_missing
     assert world.run_for(2, lambda: not victim.core.journal.acknowledged.is_missing)
@@ -142,14 +142,14 @@ def test_lost_uncommitted_entries_are_superseded_by_a_new_leader() -> None:
 
 
 def test_killing_all_nodes_at_once_loses_no_acknowledged_entry() -> None:
-    world = calm()
-    commit_writes(world, elected(world), 20)
+    world = build_fault_free_world()
+    commit_writes(world, wait_for_leader(world), 20)
     for node in world.nodes.values():
         node.crash(is_power_cut=False)
     for node in world.nodes.values():
         node.start()
         assert not node.core.journal.acknowledged.is_missing
-    elected(world)
+    wait_for_leader(world)
 
 
 def open_journal(directory: Path) -> RaftJournal:

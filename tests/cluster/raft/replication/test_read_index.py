@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from sim.calm import calm, elected
+from sim.fault_free import build_fault_free_world, wait_for_leader
 from sim.paused import COMMAND, PausedCluster, sync
 from sim.world import SimNode, World
 from support.harness.polling import wait_until
@@ -26,8 +26,8 @@ def record_rounds(core, world: World) -> dict[str, list[int]]:
 
 
 def test_read_contacts_a_minimal_quorum_with_one_round_in_flight() -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     world.run_for(0.1)
     sent_rounds, results = record_rounds(leader, world), []
     leader.request_read_index(results.append)
@@ -42,8 +42,8 @@ def test_read_contacts_a_minimal_quorum_with_one_round_in_flight() -> None:
 
 
 def test_read_is_confirmed_by_the_next_heartbeat_if_the_chosen_follower_is_unresponsive() -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     world.run_for(0.1)
     sent_rounds, results = record_rounds(leader, world), []
     leader.request_read_index(results.append)
@@ -55,8 +55,8 @@ def test_read_is_confirmed_by_the_next_heartbeat_if_the_chosen_follower_is_unres
 
 
 def test_read_with_five_voters_contacts_two_followers() -> None:
-    world = calm(5)
-    leader = elected(world)
+    world = build_fault_free_world(5)
+    leader = wait_for_leader(world)
     world.run_for(0.1)
     sent_rounds = record_rounds(leader, world)
     leader.request_read_index([].append)
@@ -73,8 +73,8 @@ def test_idle_heartbeats_prevent_an_election_without_waking_any_node(monkeypatch
         wake(node)
 
     monkeypatch.setattr(SimNode, "wake", record)
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     world.run_for(0.3)
     sent_rounds = record_rounds(leader, world)
     assert set(woken) == set(world.nodes)
@@ -107,8 +107,8 @@ async def test_read_does_not_join_a_read_index_request_in_flight(cluster) -> Non
 
 
 def test_node_that_is_not_a_member_gets_no_read_index() -> None:
-    world = calm()
-    leader = elected(world)
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
     world.run_for(0.1)
     replies: list[messages.Message] = []
     send = leader.network.send

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import msgpack
 import pytest
-from sim.calm import calm
+from sim.fault_free import build_fault_free_world
 from sim.history import Violation
 from sim.paused import PausedCluster
 from sim.world import World, plan_for
@@ -64,7 +64,7 @@ def read_registers(node) -> dict[str, int]:
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_restore_replaces_the_state_on_every_node_at_one_index(nodes: int) -> None:
-    world = calm(nodes)
+    world = build_fault_free_world(nodes)
     leader_node = wait_for_leader(world)
     write(leader_node, 5)
     write(leader_node, 6, "other")
@@ -86,7 +86,7 @@ def test_restore_replaces_the_state_on_every_node_at_one_index(nodes: int) -> No
 
 
 def test_writes_are_rejected_only_between_append_and_apply_of_the_restore_entry() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     restore = RestoreRequest(world, leader_node)
     assert leader_node.core.may_propose
@@ -104,7 +104,7 @@ def test_writes_are_rejected_only_between_append_and_apply_of_the_restore_entry(
 
 
 def test_restore_needs_the_leader_a_staged_state_and_no_other_restore() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     with pytest.raises(ProposalRejected, match="nothing is staged"):
         leader_node.core.restoration.begin(STAGE, print, print, print)
@@ -117,7 +117,7 @@ def test_restore_needs_the_leader_a_staged_state_and_no_other_restore() -> None:
 
 
 def test_leader_crash_before_a_majority_has_staged_cancels_the_restore() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     write(leader_node, 5)
     world.run_for(0.1)
@@ -140,7 +140,7 @@ def test_leader_crash_before_a_majority_has_staged_cancels_the_restore() -> None
 @pytest.mark.parametrize("reached_count", [0, 1, 2])
 def test_nodes_converge_after_a_leader_crash_with_the_restore_entry_in_its_log(reached_count: int) -> None:
     """The next leader decides whether the restore happened. All nodes follow, including the one that crashed."""
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     write(leader_node, 5)
     world.run_for(0.1)
@@ -164,7 +164,7 @@ def test_nodes_converge_after_a_leader_crash_with_the_restore_entry_in_its_log(r
 
 
 def test_node_that_was_down_receives_the_restored_state() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     write(leader_node, 5)
     world.run_for(0.1)
@@ -184,7 +184,7 @@ def test_node_that_was_down_receives_the_restored_state() -> None:
 
 
 def test_node_that_loses_its_staged_state_receives_it_again() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     victim = next(node for node in world.nodes.values() if node is not leader_node)
     restore = RestoreRequest(world, leader_node)
@@ -200,7 +200,7 @@ def test_node_that_loses_its_staged_state_receives_it_again() -> None:
 
 
 def test_partitioned_leader_aborts_the_restore_with_a_reason() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     others = set(world.nodes) - {leader_node.name}
     world._cut = {(a, b) for a in [leader_node.name] for b in others} | {
@@ -217,7 +217,7 @@ def test_partitioned_leader_aborts_the_restore_with_a_reason() -> None:
 
 @pytest.mark.integration
 def test_restore_without_progress_times_out() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
 
     def post(source: str, target: str, message: wire.Message) -> None:
@@ -236,7 +236,7 @@ def test_restore_without_progress_times_out() -> None:
 
 
 def test_restore_fails_if_no_follower_can_store_the_snapshot() -> None:
-    world = calm(stage_fails=1.0)
+    world = build_fault_free_world(stage_fails=1.0)
     leader_node = wait_for_leader(world)
     restore = RestoreRequest(world, leader_node)
     world.run_for(4)
@@ -246,7 +246,7 @@ def test_restore_fails_if_no_follower_can_store_the_snapshot() -> None:
 
 
 def test_follower_that_cannot_stage_the_snapshot_still_catches_up() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     full = next(node for node in world.nodes.values() if node is not leader_node)
     full.machine.fails = lambda: True
@@ -259,7 +259,7 @@ def test_follower_that_cannot_stage_the_snapshot_still_catches_up() -> None:
 @pytest.mark.integration
 def test_unused_staged_state_is_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(coordinator, "STAGED_TTL_SECONDS", 20.0)
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     restore = RestoreRequest(world, leader_node)
     follower = next(node for node in world.nodes.values() if node is not leader_node)
@@ -276,7 +276,7 @@ def test_unused_staged_state_is_deleted(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_membership_can_change_during_a_restore() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     RestoreRequest(world, leader_node)
     removed = next(name for name in world.nodes if name != leader_node.name)
@@ -289,7 +289,7 @@ def test_membership_can_change_during_a_restore() -> None:
 
 
 def test_stage_messages_of_another_term_or_node_are_ignored() -> None:
-    world = calm()
+    world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     follower = next(node for node in world.nodes.values() if node is not leader_node)
     term = leader_node.core.raft.term

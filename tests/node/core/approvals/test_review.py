@@ -66,7 +66,7 @@ async def test_write_only_value_is_always_redacted(team):
     assert (await team.show(pending, "root"))["request_data"] == expected
 
 
-async def test_denial_is_final_and_tells_the_requester_why(team):
+async def test_denial_is_final_and_returns_its_reason_to_the_requester(team):
     pending = await team.defer()
     await team.approve(pending)
     with pytest.raises(PermissionDenied):

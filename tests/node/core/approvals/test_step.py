@@ -258,7 +258,7 @@ async def test_invalid_request_is_rejected_before_it_waits(team):
 
 
 @pytest.mark.parametrize("wrap", [0.0, 60.0])
-async def test_request_that_only_asks_for_a_report_neither_runs_nor_waits(team, wrap):
+async def test_request_with_the_report_header_neither_runs_nor_waits_for_approval(team, wrap):
     headers = {"X-Strongroom-Approval": "report"}
     for call, data in [(("alice",), {}), (WRITE, {"data": {"password": "new"}})]:
         response = await team.send(*call, headers=headers, wrap=wrap, **data)

@@ -56,7 +56,7 @@ def test_account_is_parsed_from_a_key_arn(key, account):
     assert parse_arn_account(key) == account
 
 
-def test_missing_sdk_error_says_how_to_install_it(monkeypatch):
+def test_missing_sdk_error_explains_how_to_install_it(monkeypatch):
     monkeypatch.setattr(awskms, "find_spec", lambda _name: None)
     with pytest.raises(SealConfigInvalid, match=r"the AWS SDK is missing: install Strongroom with its extra awskms"):
         awskms.create_seal({"kms_key_id": "k"})

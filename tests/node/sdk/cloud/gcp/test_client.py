@@ -86,7 +86,7 @@ async def test_the_node_uses_the_file_that_its_environment_names(key, client, tm
     assert await read_account(client)
 
 
-async def test_missing_extra_error_says_how_to_install_it(client, monkeypatch):
+async def test_missing_extra_error_explains_how_to_install_it(client, monkeypatch):
     monkeypatch.setitem(sys.modules, "google.auth.transport.requests", None)
     client.credentials = None
     with pytest.raises(SystemRejected, match="install the extra gcp"):
