@@ -1,4 +1,4 @@
-"""The pages of external keys. The server's own transit engine stands in for an HSM."""
+"""The pages of external keys. The server's own transit engine is the provider."""
 
 from importlib import import_module
 

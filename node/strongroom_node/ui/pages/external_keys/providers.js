@@ -72,7 +72,7 @@ export const PROVIDERS = {
 		summary: "The transit engine of another Strongroom, Vault or OpenBao.",
 		location: ["address", "namespace", "mount_path"],
 		config: [
-			field("address", null, { default: "https://127.0.0.1:8200" }),
+			field("address", "The URL of the server. Default: port 8200 of each node itself, with TLS."),
 			field("token", "It is not renewed for you.", { ...REQUIRED, ...SECRET }),
 			field("mount_path", null, { default: "transit" }),
 			field("namespace", null, RARE),
