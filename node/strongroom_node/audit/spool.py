@@ -55,7 +55,7 @@ class ChainHead(NamedTuple):
     link: ChainLink = ChainLink()
 
 
-class EncodedRecords(msgspec.Struct, frozen=True):
+class EncodedRecords(NamedTuple):
     """Records encoded for the spool, and the resulting heads of their chains."""
 
     data: bytes
