@@ -43,6 +43,18 @@ def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: 
     assert event_count >= 10
 
 
+def test_invariants_hold_when_nodes_skip_the_pumps_around_a_sync() -> None:
+    acknowledged = 0
+    for seed in range(20):
+        world = World(seed, replace(plan_for(seed), skips_pumps=True))
+        try:
+            world.run()
+        except Violation as error:
+            pytest.fail(f"seed {seed} with skips_pumps: {error}")
+        acknowledged += world.counts["acknowledged"]
+    assert acknowledged > 200
+
+
 def test_a_seed_gives_the_same_run() -> None:
     runs = []
     for _ in range(2):

@@ -74,6 +74,7 @@ class Plan:
     sync_loss: float = 0.0  # the share of one node's crashes that lose synced entries
     empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
+    skips_pumps: bool = False  # whether nodes skip the pumps around a sync, as the asyncio driver does
     corrections: Corrections = field(default_factory=Corrections)
 
 
@@ -296,7 +297,14 @@ class SimNode:
     def wake(self) -> None:
         if not self._is_woken and self.core is not None:
             self._is_woken = True
-            self.later(self.world.rng.uniform(0, 0.0002), self._pump)
+            self.later(self.world.rng.uniform(0, 0.0002), self._handle_wake)
+
+    def _handle_wake(self) -> None:
+        if self.world.plan.skips_pumps and self.core.has_only_entries_to_write:
+            self._is_woken = False
+            self._start_write(self.core)
+        else:
+            self._pump()
 
     def _tick(self) -> None:
         assert self.core is not None
@@ -313,6 +321,9 @@ class SimNode:
         if core.raft.is_leader:
             self.world.record_leader(core.raft.term, self.name)
         self._record_commit()
+        self._start_write(core)
+
+    def _start_write(self, core: RaftCore) -> None:
         work = core.take_next_write()
         if work is not None:
             self._work = work
@@ -326,14 +337,15 @@ class SimNode:
         work, self._work = self._work, None
         has_truncated = any(isinstance(step, int) for step in work.steps)
         core.journal.write(work)
-        core.on_synced()
+        core.on_synced(may_skip_pump=self.world.plan.skips_pumps)
         self.clear_recovered_entries(core.journal)
         for index, stage in core.journal.restores:
             if stage not in self.disk.stages and index > self.machine.applied_index:
                 raise Violation(f"{self.name} has a restore in its log at {index}, and not what it restores")
         if has_truncated:
             self.world.check_promises()
-        self._pump()
+        if not self.world.plan.skips_pumps:
+            self._pump()
 
     def _record_commit(self) -> None:
         core = self.core
