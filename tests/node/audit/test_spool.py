@@ -177,6 +177,7 @@ def test_append_on_a_full_disk_fails_without_corrupting_the_spool(directory, mon
         with pytest.raises(OSError, match="full"):
             writer.append([(A, encode_record(1)), (A, encode_record(2))])
     assert (writer.end, writer.heads) == before
+    assert writer.size == next(directory.glob("*.log")).stat().st_size
     writer.append([(A, encode_record(3))])
     assert read_numbers(writer) == [0, 3]
     writer.close()

@@ -13,7 +13,10 @@ from strongroom_node.events import feed, subscription
 from strongroom_node.events import log as log_module
 from strongroom_node.events.event import generate_event_id
 from strongroom_node.ha.index_header import parse_required_index
+from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.parsing.protobuf import decode_message
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.system.events.access import TokenEventAccess
 from strongroom_node.watch import registry
 from strongroom_node.watch.protocol import NodeState
 
@@ -177,6 +180,20 @@ async def test_subscription_closes_when_its_token_loses_access(node, monkeypatch
             await node.put("app")
         assert await subscriber.expect_close() == 4403
     await wait_until(lambda: not node.edge.listener.connections)
+
+
+async def test_access_of_a_subscriber_is_checked_against_its_tokens_addresses(node):
+    await node.policy("admin", format_policy())
+    await node.request("update", "auth/token/roles/app", allowed_policies="admin", token_bound_cidrs="192.0.2.1")
+    token = (await node.request("update", "auth/token/create/app")).auth.client_token
+
+    def authorize(address):
+        request = Request(Operation.READ, "sys/events/subscribe/*", token=token, remote_address=address)
+        return TokenEventAccess(node.core.components.descendants, request).authorize()
+
+    assert callable(authorize("192.0.2.1"))
+    with pytest.raises(PermissionDenied):
+        authorize("192.0.2.2")
 
 
 async def test_subscriber_resumes_after_an_event_or_a_ping(node, monkeypatch):

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.harness.external_keys import get_external_keys
 from support.harness.hold import start_hold
 from support.harness.namespaces import create_namespaces
@@ -94,6 +95,20 @@ async def test_signature_is_withheld_if_the_grant_is_removed_during_the_call(nod
     hsm.gate.set()
     with pytest.raises(BadRequest, match="missing grant"):
         await signing
+
+
+@pytest.mark.parametrize("operation", ["encrypt", "decrypt"])
+async def test_cipher_result_is_withheld_if_the_grant_is_removed_during_the_call(node, hsm, operation):
+    reference = await hsm.register(node, "aes", AESGCM(bytes(32)), ["app"])
+    keys = get_external_keys(node, "app")
+    ciphertext = await keys.encrypt(reference, b"data")
+    hsm.gate, hsm.calls = asyncio.Event(), 0
+    call = asyncio.create_task(getattr(keys, operation)(reference, ciphertext))
+    await wait_for_calls(hsm, 1)
+    await node.request("delete", f"{CONFIG}/keys/aes/grants/app")
+    hsm.gate.set()
+    with pytest.raises(BadRequest, match="missing grant"):
+        await call
 
 
 @pytest.mark.parametrize("other_key", [ec.generate_private_key(ec.SECP256R1()), ed25519.Ed25519PrivateKey.generate()])

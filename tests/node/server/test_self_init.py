@@ -6,19 +6,23 @@ import json
 from contextlib import asynccontextmanager
 
 import pytest
+from support.fakes.scripted_http import ScriptedServer, respond
 from support.samples.self_init import ADMINISTRATOR, AUDIT, COMPUTED_VALUES, ENVIRONMENT, EXPECTED_VALUES, PASSWORD
 from support.servers.server import free_port
 
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
+from strongroom_node.core.ceremonies.unseal import ShareUnsealer
+from strongroom_node.ha.join.founder import NodeReport, NodeState
+from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.server.diagnosis import CHECKS, diagnose
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.server.self_init import initializer, staging
 from strongroom_node.server.self_init.requests import RequestFailed, send_request
-from strongroom_node.server.self_init.survey import check_before_opening
+from strongroom_node.server.self_init.survey import check_before_opening, survey_nodes
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown
@@ -157,6 +161,36 @@ async def test_commit_with_an_unknown_outcome_does_not_repeat_the_requests(tmp_p
         assert attempts == [attempts[0]] * (1 if is_applied else 2)
         with pytest.raises(BarrierInitialized):
             await import_records(node.core.store.barrier, attempts[0])
+
+
+@pytest.mark.integration
+async def test_node_that_is_invited_to_a_cluster_during_its_requests_commits_nothing(tmp_path, monkeypatch):
+    stage_records = initializer.stage_records
+    reasons = []
+
+    async def stage_and_get_invited(*arguments):
+        records = await stage_records(*arguments)
+        monkeypatch.setattr(ShareUnsealer, "is_invited", True)
+        return records
+
+    async def wait_forever(_initializer, reason):
+        reasons.append(reason)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(initializer, "stage_records", stage_and_get_invited)
+    monkeypatch.setattr(initializer.SelfInitializer, "_wait_to_retry", wait_forever)
+    async with running_node(write_config(tmp_path, TOKEN), waits=False) as node:
+        key_store = node.core.seal_manager.key_store
+        await wait_until(lambda: reasons or key_store.is_initialized)
+        assert not key_store.is_initialized
+        assert reasons == ["this node has started to join a cluster"]
+
+
+@pytest.mark.parametrize(("is_initialized", "state"), [(True, NodeState.MEMBER), (False, NodeState.EMPTY)])
+async def test_survey_counts_an_initialized_peer_as_a_member_whatever_it_reports(is_initialized, state):
+    async with ScriptedServer() as peer:
+        peer.script("sys/seal-status", respond(200, {"initialized": is_initialized, "self_init": {"state": "empty"}}))
+        assert await survey_nodes([JoinTarget(peer.address)]) == {peer.address: NodeReport(state)}
 
 
 def format_token_source(source):

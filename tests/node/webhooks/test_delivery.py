@@ -159,6 +159,24 @@ async def test_next_active_node_resumes_the_queue_and_the_log(hook):
     assert hook.receiver.list_subjects() == ["delivered", "in-flight", "in-flight", "queued", "uncollected"]
 
 
+async def test_late_commit_of_the_previous_sender_does_not_drop_the_next_event(hook):
+    webhooks = hook.node.core.webhooks.store
+
+    async def dequeue_and_accept(_request):
+        await hook.wait_for_status(queued=2)
+        webhook_id, state = webhooks.list_ids()["chat"], get_state(hook)
+        with webhooks.view.transaction() as tx:
+            store.STATES.put(tx, webhook_id, state, store.dequeue(tx, webhook_id, state))
+        await tx.commit()
+        return respond(200)
+
+    hook.receiver.respond_with(dequeue_and_accept, respond(200))
+    await hook.create()
+    await hook.write_secrets("a", "b")
+    await hook.wait_for_status(delivered=1, queued=0)
+    assert hook.receiver.list_subjects() == ["a", "b"]
+
+
 async def test_gap_in_the_log_is_reported_and_recording_resumes(hook):
     await hook.create()
     await hook.node.core.activity.stop()

@@ -139,15 +139,29 @@ async def test_lost_response_is_not_rebuilt_from_the_write_of_the_passcode_alone
         await node.core.dispatcher.handle(request)
 
 
-async def test_request_with_a_control_group_passes_mfa_before_it_waits_and_not_again(node, ann):
+async def guard_with_control_group(node, ann, *methods):
+    """Require the methods, and an approval that Ann may give herself."""
     identity = 'identity { group_names = ["ops"] approvals = 1 }'
     group = rule(PATH, "read", extra=f'control_group {{ self_authorization = true factor "a" {{ {identity} }} }}')
-    await node.policy("guarded", guard("phone") + group + rule("sys/control-group/authorize", "update"))
-    await node.request("update", "identity/group", name="ops", member_entity_ids=[ann.entity_id])
+    await node.policy("guarded", guard(*methods) + group + rule("sys/control-group/authorize", "update"))
+    await node.request("update", "identity/group/name/ops", member_entity_ids=[ann.entity_id])
+
+
+async def test_request_with_a_control_group_passes_mfa_before_it_waits_and_not_again(node, ann):
+    await guard_with_control_group(node, ann, "phone")
     assert "requires MFA" in str(await node.expect_error("read", PATH, ann.token))
     info = (await node.request("read", PATH, ann.token, headers=ann.build_headers("phone"))).wrap_info
     await node.request("update", "sys/control-group/authorize", ann.token, accessor=info.accessor)
     assert b'{"k":"v"}' in (await node.request("update", "sys/wrapping/unwrap", info.token)).raw.body
+
+
+async def test_approved_request_does_not_pass_a_method_that_was_added_since_it_was_sent(node, ann):
+    await guard_with_control_group(node, ann, "phone")
+    info = (await node.request("read", PATH, ann.token, headers=ann.build_headers("phone"))).wrap_info
+    await node.request("update", "sys/control-group/authorize", ann.token, accessor=info.accessor)
+    await guard_with_control_group(node, ann, "phone", "key")
+    with pytest.raises(PermissionDenied, match="requires MFA"):
+        await node.request("update", "sys/wrapping/unwrap", info.token)
 
 
 async def test_copy_does_not_read_a_guarded_secret(node, ann):
