@@ -101,7 +101,8 @@ class RaftCore:
     def has_only_entries_to_write(self) -> bool:
         """Return whether a pump can wait for the next journal write, because nothing else can commit before it."""
         journal = self.journal
-        return journal.is_dirty and self.is_sole_leader and self.raft.applied_index == journal.durable_index
+        is_writable = journal.is_dirty and not journal.is_full  # a pump reports a full disk
+        return is_writable and self.is_sole_leader and self.raft.applied_index == journal.durable_index
 
     @property
     def may_propose(self) -> bool:

@@ -63,6 +63,13 @@ def test_sole_voter_applies_a_synced_entry_before_it_writes_the_next():
     assert not leader.has_only_entries_to_write
 
 
+def test_sole_voter_with_a_full_disk_pumps_to_report_it():
+    leader = PausedCluster(voters=1).leader
+    propose(leader)
+    leader.journal.is_full = True
+    assert not leader.has_only_entries_to_write
+
+
 def test_leader_with_followers_replicates_an_entry_before_it_writes_it():
     leader = PausedCluster().leader
     propose(leader)
