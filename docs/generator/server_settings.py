@@ -88,7 +88,10 @@ def build_storage_sections() -> Iterator[str]:
     yield '## `storage "mysql"`'
     yield "See [MySQL storage](../operations/database-storage.md#mysql)."
     yield format_parameters(storage._PARAMETERS["mysql"], storage.DATABASE_LOGINS["mysql"])
-    yield '`ha_storage "consul"` needs one of these two. It accepts the settings of `service_registration "consul"`.'
+    yield (
+        '`ha_storage "consul"` needs one of these two. It takes the settings of `service_registration "consul"`,'
+        " but registers no service."
+    )
     yield '## `storage "file"` and `storage "inmem"`'
     yield "`inmem` has no settings and loses all data when the server stops. `file` has one:"
     yield format_parameters(storage._PARAMETERS["file"])

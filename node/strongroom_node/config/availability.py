@@ -89,9 +89,6 @@ RAFT_PREFIXES: Final = (
 )
 """Name prefixes of the settings inside stanzas that have no effect."""
 
-MYSQL_IGNORED: Final = ("lock_table", "max_connection_lifetime", "max_idle_connections", "max_parallel")
-"""Settings of `storage "mysql"` without effect: a node has a fixed number of connections, and its own tables."""
-
 
 def is_seal_available(kind: str) -> bool:
     """Return whether a seal type is built in or installed."""

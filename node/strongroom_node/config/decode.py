@@ -18,7 +18,7 @@ _SECRET: Final = "secret"
 class Parameter(NamedTuple):
     """A setting of a block that is decoded into a mapping, which holds only the settings that were written.
 
-    The configuration reference shows `description`, or lists the setting as without effect if that is None.
+    The configuration reference shows `description`. If that is None, the setting has no effect and causes a notice.
     """
 
     read: Callable[[str, Value], Any]
@@ -57,6 +57,11 @@ def collect_readers(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Valu
 def build_readers(parameters: Mapping[str, Parameter]) -> Readers:
     """Return the readers of a block whose settings keep their names."""
     return {name: (name, parameter.read) for name, parameter in parameters.items()}
+
+
+def list_ignored_settings(parameters: Mapping[str, Parameter], settings: Collection[str]) -> list[str]:
+    """Return the names in `settings` that are declared to have no effect."""
+    return [name for name, parameter in parameters.items() if parameter.description is None and name in settings]
 
 
 def list_secret_fields(kind: type[Any]) -> frozenset[str]:

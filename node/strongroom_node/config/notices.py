@@ -9,7 +9,12 @@ from strongroom_node.config import availability
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.storage import DATABASE_LOGINS, StorageConfig
+from strongroom_node.config.storage import (
+    DATABASE_LOGINS,
+    LEGACY_SETTINGS,
+    StorageConfig,
+    list_ignored_storage_settings,
+)
 from strongroom_storage.seal.shares import KEY_BYTES
 
 _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
@@ -22,7 +27,8 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
         *_report_ignored_in_stanzas(config),
         *_report_missing_plugin_directory(config, locations),
         *_report_risky_settings(config, locations),
-        *report_mysql_settings(config.storage),
+        *report_storage_settings(config.storage),
+        *_report_ignored_in_ha_storage(config),
     ]
 
 
@@ -50,6 +56,17 @@ def _provides_ha_lock(config: ServerConfig) -> bool:
     """Return whether `ha_storage` provides the HA lock. With other storage types, the nodes elect a leader directly."""
     storage, lock = config.storage, config.ha_storage
     return storage is not None and lock is not None and storage.type in DATABASE_LOGINS and lock.type == "consul"
+
+
+def _report_ignored_in_ha_storage(config: ServerConfig) -> Iterator[ConfigNotice]:
+    lock = config.ha_storage
+    if lock is None or not _provides_ha_lock(config):
+        return
+    # Only `storage` can hold the legacy settings, and only `service_registration` registers a service.
+    prefixes = (*LEGACY_SETTINGS, "service", "check_timeout")
+    misplaced_names = [name for name, value in lock.settings.items() if value and name.startswith(prefixes)]
+    for name in (*list_ignored_storage_settings(lock), *misplaced_names):
+        yield ConfigNotice(f'{name} of ha_storage "{lock.type}" has no effect in this version', lock.location)
 
 
 def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
@@ -93,17 +110,20 @@ def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceL
             )
 
 
-def report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotice]:
-    """Report the ignored settings of a MySQL storage, and a connection without TLS."""
-    if storage is None or storage.type != "mysql":
+def report_storage_settings(storage: StorageConfig | None) -> Iterator[ConfigNotice]:
+    """Report the ignored settings of a storage, and a MySQL connection without TLS."""
+    if storage is None:
         return
-    settings, location = storage.settings, storage.location
-    for name in availability.MYSQL_IGNORED:
-        if name in settings:
-            yield ConfigNotice(f'{name} of storage "mysql" has no effect in this version', location)
-    if settings.get("ha_enabled") is False:
-        yield ConfigNotice('ha_enabled of storage "mysql" has no effect: the nodes always elect a leader', location)
-    if not settings.get("tls_ca_file") and not settings.get("plaintext_connection_allowed"):
+    settings = storage.settings
+    location = storage.location
+    stanza = f'storage "{storage.type}"'
+    for name in list_ignored_storage_settings(storage):
+        yield ConfigNotice(f"{name} of {stanza} has no effect in this version", location)
+    if settings.get("disable_clustering"):
+        yield ConfigNotice(f"disable_clustering of {stanza} has no effect in this version", location)
+    if storage.type in DATABASE_LOGINS and settings.get("ha_enabled") is False:
+        yield ConfigNotice(f"ha_enabled of {stanza} has no effect: the nodes always elect a leader", location)
+    if storage.type == "mysql" and not settings.get("tls_ca_file") and not settings.get("plaintext_connection_allowed"):
         yield ConfigNotice(
             'storage "mysql" connects without TLS: set tls_ca_file, or plaintext_connection_allowed to accept that',
             location,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, build_readers, decode_block
+from strongroom_node.config.decode import Parameter, build_readers, decode_block, list_ignored_settings
 from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, Literal, Value
 
@@ -70,6 +70,8 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     }
     readers |= build_readers(_COMMON)
     settings = decode_block(readers, block.body, report)
+    for name in list_ignored_settings(_COMMON, settings):
+        report.warn(f'{name} of seal "{kind}" has no effect in this version', block.position)
     settings.pop("type", None)
     return SealConfig(
         kind,

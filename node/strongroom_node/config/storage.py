@@ -11,6 +11,7 @@ from strongroom_node.config.decode import (
     collect_readers,
     decode_block,
     find_case_variants,
+    list_ignored_settings,
     setting,
 )
 from strongroom_node.config.report import NoticeCollector, SourceLocation
@@ -103,7 +104,7 @@ _DATABASE: Final = {
     "max_connect_retries": Parameter(
         values.read_integer, "How often a starting node retries its first connection; 1 by default. 0 retries forever."
     ),
-    "ha_enabled": Parameter(values.read_boolean, None),
+    "ha_enabled": Parameter(values.read_boolean, "The nodes always elect a leader, so `false` only causes a warning."),
     "max_idle_connections": Parameter(values.read_integer, None),
     "max_parallel": Parameter(values.read_integer, None),
 }
@@ -191,7 +192,7 @@ _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     "postgresql": _POSTGRESQL,
     "consul": CONSUL,
 }
-_COMMON: Final[Mapping[str, Callable[[str, Value], Any]]] = {
+LEGACY_SETTINGS: Final[Mapping[str, Callable[[str, Value], Any]]] = {
     "api_addr": values.read_string,
     "redirect_addr": values.read_string,
     "cluster_addr": values.read_string,
@@ -210,7 +211,7 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         raise HCLError(block.position, f"{name} type must be specified")
     kind = kind.lower()
     location = report.locate(block.position)
-    common = {key: (key, read) for key, read in _COMMON.items()}
+    common = {key: (key, read) for key, read in LEGACY_SETTINGS.items()}
     if kind == "raft":
         raft_readers = collect_readers(RaftConfig)
         decoded_settings = decode_block({**raft_readers, **common}, body, report, {"retry_join", "type"})
@@ -226,6 +227,11 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         valid_keys = {item.name: Parameter(values.read_any, None) for item in body.items}
     readers = {**common, **build_readers(valid_keys)}
     return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, location)
+
+
+def list_ignored_storage_settings(storage: StorageConfig) -> list[str]:
+    """Return the names of the settings without effect in the stanza of a database or Consul."""
+    return list_ignored_settings(_PARAMETERS.get(storage.type, {}), storage.settings)
 
 
 def describe_missing_login(storage: StorageConfig) -> str:

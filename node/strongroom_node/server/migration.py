@@ -11,7 +11,7 @@ from strongroom_node.config import values
 from strongroom_node.config.decode import iter_stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.notices import report_mysql_settings
+from strongroom_node.config.notices import report_storage_settings
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.sources import read_sources
@@ -109,7 +109,7 @@ def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]
         notices += report.notices
     if storage is None:
         raise ConfigInvalid(f"the configuration has no {name}")
-    for notice in (*notices, *report_mysql_settings(storage)):
+    for notice in (*notices, *report_storage_settings(storage)):
         _log.warning(str(notice))
     return storage, cluster_addr
 

@@ -384,6 +384,31 @@ def test_only_a_missing_plugin_directory_gets_a_notice(tmp_path):
     ]
 
 
+@pytest.mark.parametrize(
+    ("stanza", "effective", "ignored"),
+    [
+        ('storage "postgresql"', "ha_enabled = true", ("ha_enabled = false", 'ha_table = "t"', "max_parallel = 8")),
+        ('storage "postgresql"', "disable_clustering = false", ("disable_clustering = true",)),
+        ('ha_storage "consul"', 'path = "p/"', ('lock_wait_time = "5s"', 'api_addr = "http://a"', 'service = "s"')),
+        ('service_registration "consul"', 'service = "s"', ('consistency_mode = "strong"',)),
+        ('seal "shamir"', "disabled = false", ('name = "n"', "priority = 1")),
+    ],
+)
+def test_setting_without_effect_in_a_stanza_gets_a_notice(stanza, effective, ignored):
+    def list_stanza_notices(setting):
+        bodies = {'storage "postgresql"': 'connection_url = "postgres://db" path = "/data"'}
+        bodies[stanza] = f"{bodies.get(stanza, '')} {setting}"
+        return list_notices(
+            "".join(f"{name} {{ {body} }}\n" for name, body in bodies.items()) + 'listener "tcp" { tls_disable = true }'
+        )
+
+    assert list_stanza_notices(effective) == []
+    for setting in ignored:
+        (notice,) = list_stanza_notices(setting)
+        assert notice.startswith(f"{setting.split()[0]} of {stanza} has no effect")
+        assert " at f0.hcl:" in notice
+
+
 def test_ineffective_and_risky_settings_get_a_notice():
     messages = list_notices(
         BASE

@@ -47,7 +47,7 @@ def build_storage_settings(url: str, table: str) -> tuple[str, dict[str, Any]]:
     """Return the storage type and settings for the `url` of a test server."""
     if url.startswith("mysql:"):
         return "mysql", {**parse_storage_url(url), "table": table}
-    return "postgresql", {"connection_url": url, "table": table, "max_parallel": 128}
+    return "postgresql", {"connection_url": url, "table": table}
 
 
 def format_stanza(url: str, table: str, **more: str) -> str:
