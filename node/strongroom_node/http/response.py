@@ -84,9 +84,14 @@ def serialize_head(
     start = _format_head_prefix(response.status, response.content_type, static_headers.lines, should_close) + date
     if response.headers:
         for name, value in response.headers.items():
-            if name.lower() not in static_headers.custom_names:
+            if name.lower() not in static_headers.custom_names or _is_sandbox_policy(name, value):
                 start += format_header_line(name, value).encode()
     return start
+
+
+def _is_sandbox_policy(name: str, value: str) -> bool:
+    """Return whether a header sandboxes a page. If a custom header replaced it, the page could read the UI's token."""
+    return name == "Content-Security-Policy" and value.startswith("sandbox ")
 
 
 def serialize_response(

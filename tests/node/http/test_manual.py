@@ -49,6 +49,15 @@ async def test_manual_is_served_in_a_sandbox_and_announced_to_the_ui(built_site)
         assert (await client.request(message("POST", "/ui/manual/", body=b"{}"))).status == 404
 
 
+async def test_custom_policy_of_a_listener_does_not_remove_the_sandbox(built_site):
+    custom = "connect-src https://example.com"
+    async with edge(ui=True, custom_headers={"default": {"Content-Security-Policy": custom}}) as node:
+        client = await node.connect()
+        headers = (await client.get("/ui/manual/")).headers
+        assert [value for name, value in headers if name == "Content-Security-Policy"] == [custom, manual.POLICY]
+        assert (await client.get("/ui/"))["Content-Security-Policy"] == custom
+
+
 @pytest.mark.parametrize(("accepted", "name"), [("gzip", "search.json.gz"), ("gzip;q=0", "search.json")])
 async def test_compressed_copy_is_served_if_the_client_accepts_it(built_site, accepted, name):
     async with edge(ui=True) as node:
