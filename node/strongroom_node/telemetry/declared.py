@@ -43,7 +43,7 @@ DECLARED: Final = (
     MetricDeclaration(
         "autosnapshots.last.verified.time",
         "gauge",
-        "Unix time at which an automatic snapshot last passed verification; 0 if none has",
+        "Unix time at which an automatic snapshot last passed verification; 0 if none has, absent before the first",
         (_SCHEDULE,),
     ),
     MetricDeclaration(
