@@ -40,7 +40,7 @@ FIELD: Final = Flag(
 )
 FORMAT: Final = Flag(
     "format",
-    'Output format: "table", "json", "yaml" or "pretty"; "raw" is for reads only.',
+    'Output format: "table", "json" or "yaml". Also "raw" for the read command, and "pretty" for autopilot state.',
     default="table",
     variable="FORMAT",
     choices=FORMATS,

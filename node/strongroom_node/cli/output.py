@@ -36,7 +36,7 @@ def format_yaml(value: Any) -> str:
 
 
 def format_value(value: Any, output_format: str) -> str:
-    """Format a value as JSON or YAML. Raises UsageFailed for "pretty", which only a few commands support."""
+    """Format a value as JSON or YAML. Raises UsageFailed for "pretty", which only one command supports."""
     if output_format == "yaml":
         return format_yaml(value)
     if output_format == "pretty":

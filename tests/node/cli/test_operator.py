@@ -348,6 +348,7 @@ def test_autopilot_state_and_set_config(strongroom, vault: FakeVault) -> None:
     out = strongroom("operator", "raft", "autopilot", "state").out
     assert out.startswith("Healthy:                         true\nFailure Tolerance:               0\n")
     assert "Servers:\n   n1\n      Name:              n1\n      Address:           a:1\n" in out
+    assert strongroom("operator", "raft", "autopilot", "state", "-format=pretty").out == out
     body = json.loads(strongroom("operator", "raft", "autopilot", "state", "-format=json").out)
     assert body["FailureTolerance"] == 0
     assert body["Servers"]["n1"]["ID"] == "n1"

@@ -80,7 +80,7 @@ def _show_state(context: Context) -> int:
     state = _read_data(context, "sys/storage/raft/autopilot/state")
     if not state:
         return OK
-    if context.format != "table":
+    if context.format not in {"table", "pretty"}:
         return print_value(context, _camelize_keys(state))
     lines = [
         f"{'Healthy:':<33}{format_go_value(bool(state.get('healthy')))}",
