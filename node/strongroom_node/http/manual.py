@@ -10,8 +10,9 @@ from strongroom_node.sdk.response import EncodedResponse
 ROOT: Final = "/ui/manual/"
 
 _PACKAGE: Final = Path(__file__).resolve().parents[1]
-DIRECTORIES: Final = (_PACKAGE / "site", _PACKAGE.parents[1] / "build" / "site")
-"""The location of the site in an installed package, and in a checkout."""
+_IS_CHECKOUT: Final = _PACKAGE.parent.name == "node" and (_PACKAGE.parents[1] / "build_version.py").is_file()
+DIRECTORY: Final = _PACKAGE.parents[1] / "build" / "site" if _IS_CHECKOUT else _PACKAGE / "site"
+"""The location of the site. An installed package serves nothing from outside itself, where others may write."""
 
 _CONTENT_TYPES: Final = {
     ".css": "text/css; charset=utf-8",
@@ -33,7 +34,7 @@ _HEADERS: Final = {"Access-Control-Allow-Origin": "*"}
 
 def find_site() -> Path | None:
     """Return the directory of the site, or None if it was not built."""
-    return next((directory for directory in DIRECTORIES if (directory / "index.html").is_file()), None)
+    return DIRECTORY if (DIRECTORY / "index.html").is_file() else None
 
 
 def serve_manual(site: Path, path: str, *, accepts_gzip: bool) -> EncodedResponse | None:

@@ -1,6 +1,8 @@
 """Serving the manual's site beside the web UI."""
 
 import gzip
+import runpy
+import shutil
 
 import pytest
 from support.harness.edge import edge, message
@@ -19,7 +21,7 @@ FILES = {
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     """The directory in which the server looks for the site."""
-    monkeypatch.setattr(manual, "DIRECTORIES", (tmp_path / "site",))
+    monkeypatch.setattr(manual, "DIRECTORY", tmp_path / "site")
     ui.load_assets.cache_clear()
     yield tmp_path / "site"
     ui.load_assets.cache_clear()
@@ -89,3 +91,11 @@ async def test_installation_without_the_site_reports_it_missing_and_hides_the_li
         assert b'name="manual"' not in (await client.get("/ui/")).body
         response = await client.get("/ui/manual/")
         assert (response.status, "deploy-files" in response.errors[0]) == (404, True)
+
+
+def test_installed_package_ignores_a_site_outside_itself(tmp_path):
+    (tmp_path / "build/site").mkdir(parents=True)
+    (tmp_path / "build/site/index.html").touch()
+    (tmp_path / "target/strongroom_node/http").mkdir(parents=True)
+    installed_module = runpy.run_path(shutil.copy(manual.__file__, tmp_path / "target/strongroom_node/http"))
+    assert installed_module["find_site"]() is None
