@@ -182,7 +182,9 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
 def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:
     """After a 403, suggest logging in or show how to find the reason and the required policy."""
     program, print_note = context.program, context.streams.print_stderr
-    if not context.resolve_token():
+    if name == "login":
+        print_note("\nCheck the credentials and the second factor. The user may also be locked out or disabled.")
+    elif not context.resolve_token():
         print_note(f'\nNo token was sent. To log in: "{program} login"')
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if command.completes == "paths" and context.arguments else ""

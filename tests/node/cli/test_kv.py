@@ -283,6 +283,13 @@ def test_rejection_by_a_dr_secondary_suggests_replication_status(strongroom, vau
     assert strongroom("kv", "get", "secret/a").err.endswith('"vault replication status"\n')
 
 
+def test_denied_login_does_not_blame_a_policy(strongroom, vault: FakeVault) -> None:
+    vault.answer("PUT", "auth/userpass/login/ann", {"errors": ["permission denied"]}, status=403)
+    message = strongroom("login", "-method=userpass", "username=ann", "password=p").err
+    assert "Check the credentials and the second factor" in message
+    assert "policy" not in message
+
+
 def test_permission_denied_prints_diagnostic_hints(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "auth/userpass/users/cy", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss")
