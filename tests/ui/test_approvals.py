@@ -81,3 +81,20 @@ def test_approver_sees_the_keys_but_no_value_and_denies_with_a_reason(tab, api, 
     tab.expect_text("Not today")
     assert requester.read(PENDING)["requests"][0]["denial"]["reason"] == "Not today"
     expect(tab.page.get_by_role("link", name="to approve")).to_have_count(0)
+
+
+def test_home_page_widgets_and_search_box_never_prompt_for_an_approval(tab, api):
+    factor = 'factor "review" { identity { group_names = ["security"]\n approvals = 1 } }'
+    rule = f'capabilities = ["read", "update", "list", "sudo"]\n control_group {{ {factor} }}'
+    paths = ("sys/audit", "sys/usage/*", "sys/leases/count", "sys/search", "sys/sync/*", "pki/*", "secret/*")
+    token = api.create_token("\n".join(f'path "{path}" {{ {rule} }}' for path in paths))
+    tab.switch_token(token)
+    tab.go("")
+    tab.expect_text("No chart: This request needs approval")
+    expect(tab.page.locator("main [aria-busy=true]")).to_have_count(0)  # a prompt would block a panel
+    tab.page.keyboard.press("Control+k")
+    with tab.page.expect_response("**/sys/search"):
+        tab.page.keyboard.type("pki")
+    expect(tab.page.get_by_role("option", name="pki/").first).to_be_visible()
+    expect(tab.page.get_by_role("dialog")).to_have_count(0)
+    tab.page.keyboard.press("Escape")

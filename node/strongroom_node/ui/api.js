@@ -6,6 +6,9 @@ const TIMEOUT_MS = 95_000; // just above the server's default max_request_durati
 const CAPABILITY_PATHS_MAX = 1000;
 const APPROVAL_HEADER = "X-Strongroom-Approval";
 const APPROVAL_REQUIRED = 428;
+/** The option of a request that the user did not choose to send, such as a poll. It never prompts for an approval. */
+export const PREVIEW = Object.freeze({ isPreview: true });
+
 let token = "";
 let approvalHandler = null;
 
@@ -164,7 +167,8 @@ export async function list(path, query, signal, { isPreview = false } = {}) {
 	return { keys: [], key_info: {}, ...(await send({ method: "LIST", path, query, signal, isPreview }))?.data };
 }
 
-export const write = (path, body = {}, signal) => send({ method: "POST", path, body, signal });
+export const write = (path, body = {}, signal, { isPreview = false } = {}) =>
+	send({ method: "POST", path, body, signal, isPreview });
 export const remove = (path) => send({ method: "DELETE", path });
 
 /**
@@ -176,13 +180,12 @@ export async function loadCapabilities(paths) {
 	const unique = [...new Set(paths)];
 	try {
 		for (let start = 0; start < unique.length; start += CAPABILITY_PATHS_MAX) {
-			const { data } = await write("sys/capabilities-self", {
-				paths: unique.slice(start, start + CAPABILITY_PATHS_MAX),
-			});
+			const body = { paths: unique.slice(start, start + CAPABILITY_PATHS_MAX) };
+			const { data } = await write("sys/capabilities-self", body, null, PREVIEW);
 			for (const [path, capabilities] of Object.entries(data)) granted.set(path, capabilities);
 		}
 	} catch (error) {
-		if (error.status === 403) return () => true;
+		if (error.status === 403 || error instanceof ApprovalError) return () => true;
 		throw error;
 	}
 	return (path, ...needed) => {

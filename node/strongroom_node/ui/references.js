@@ -1,6 +1,6 @@
 // What a name or an ID can refer to. A source lists the candidates, once for each page that is opened.
 
-import { list, loadCapabilities } from "./api.js";
+import { list, loadCapabilities, PREVIEW } from "./api.js";
 import { catalog, findMount } from "./catalog.js";
 import { redraw } from "./render.js";
 
@@ -30,7 +30,7 @@ async function listChoices(path) {
 	if (!can(`${path}/`, ...needed)) throw new Error(`The token may not list ${path}.`);
 	const choices = new Map();
 	for (let after = ""; ; ) {
-		const { keys, key_info: info } = await list(path, { after, limit: PAGE_NAMES }, null, { isPreview: true });
+		const { keys, key_info: info } = await list(path, { after, limit: PAGE_NAMES }, null, PREVIEW);
 		const count = choices.size;
 		for (const value of keys) {
 			const { type, mount_path: mount } = info[value] ?? {};

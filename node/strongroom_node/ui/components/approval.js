@@ -1,6 +1,6 @@
 // A request that a control group holds, as its requester and its approvers see it.
 
-import { send } from "../api.js";
+import { PREVIEW, send } from "../api.js";
 import { h } from "../render.js";
 import { Badge } from "./basics.js";
 
@@ -11,7 +11,8 @@ export const REASON_CHARACTERS_MAX = 1024;
  * Return the requests that the caller has sent or may approve.
  * @param {{signal?: AbortSignal, namespace?: string}} options
  */
-export const listPending = async (options) => (await send({ method: "GET", path: PENDING, ...options })).data.requests;
+export const listPending = async (options) =>
+	(await send({ method: "GET", path: PENDING, ...PREVIEW, ...options })).data.requests;
 
 /** Draw who must approve a request, and how many of them have. */
 export const Factors = ({ factors }) =>

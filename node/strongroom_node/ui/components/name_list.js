@@ -1,6 +1,6 @@
 // A filterable list of names that loads in pages, so that a folder of any size opens at once.
 
-import { list, read } from "../api.js";
+import { list, PREVIEW, read } from "../api.js";
 import { pluralize } from "../format.js";
 import { h, redraw } from "../render.js";
 import { currentNamespace, link } from "../router.js";
@@ -155,7 +155,7 @@ function fillWildcards(path, folder) {
 
 /** Return the paths below `folders` that the token's policies name, as `{path, isPrefix}`. A deeper `+` stays in the path. */
 export async function loadGrantedPaths(...folders) {
-	const acl = await read("sys/internal/ui/resultant-acl").catch(() => null); // the links are only a convenience
+	const acl = await read("sys/internal/ui/resultant-acl", null, null, PREVIEW).catch(() => null); // the links are only a convenience
 	const base = currentNamespace() && `${currentNamespace()}/`; // the paths start at the root namespace
 	const rules = ["exact_paths", "glob_paths"].flatMap((kind) =>
 		Object.entries(acl?.[kind] ?? {})

@@ -1,6 +1,6 @@
 // Reads that only add detail to a page.
 
-import { read } from "../api.js";
+import { PREVIEW, read } from "../api.js";
 
 /**
  * Read a record, or return null if the token may not, if the read needs an approval, or if it fails.
@@ -9,4 +9,4 @@ import { read } from "../api.js";
  * @param {AbortSignal} signal
  */
 export const readPreview = async (can, path, signal) =>
-	can(path, "read") ? read(path, null, signal, { isPreview: true }).catch(() => null) : null;
+	can(path, "read") ? read(path, null, signal, PREVIEW).catch(() => null) : null;

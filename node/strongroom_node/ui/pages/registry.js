@@ -10,7 +10,7 @@
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
 //   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/samples/ui.py creates their data.
 
-import { read } from "../api.js";
+import { PREVIEW, read } from "../api.js";
 import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";
 import { session } from "../session.js";
@@ -234,7 +234,7 @@ export const PAGES = [
 		endpoint: "sys/takeover",
 		menu: { group: "Administration", title: "Takeover", icon: "swap" },
 		needs: ["sys/takeover", "read"],
-		hasData: async () => Boolean(session.seal?.on_hold || (await read("sys/takeover"))),
+		hasData: async () => Boolean(session.seal?.on_hold || (await read("sys/takeover", null, null, PREVIEW))),
 		load: () => import("./takeover/index.js"),
 	},
 	{

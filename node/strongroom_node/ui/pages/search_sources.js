@@ -1,6 +1,6 @@
 // What the search box finds. Each source sends only requests that the token may send.
 
-import { list, loadCapabilities, read, write } from "../api.js";
+import { list, loadCapabilities, PREVIEW, read, write } from "../api.js";
 import { catalog } from "../catalog.js";
 import { ENTITIES, GROUPS, getChoices, POLICIES } from "../references.js";
 import { isAvailable, listPermitted } from "./registry.js";
@@ -60,7 +60,7 @@ async function listRolesAndUsers(signal) {
 	const can = await loadCapabilities(lists.flatMap(({ path }) => [path, `${path}name`]));
 	const permitted = lists.filter(({ path }) => can(path, "list") && can(`${path}name`, "read")).slice(0, LISTS_MAX);
 	const results = permitted.map(async ({ path, icon }) => {
-		const { keys } = await list(path, { limit: NAMES_MAX }, signal).catch(() => ({ keys: [] }));
+		const { keys } = await list(path, { limit: NAMES_MAX }, signal, PREVIEW).catch(() => ({ keys: [] }));
 		return keys.map((name) => ({
 			name,
 			path: path + name,
@@ -75,7 +75,7 @@ async function listRolesAndUsers(signal) {
 
 async function findSecrets(text, signal) {
 	if (!isAvailable("search")) return [];
-	const { data } = await write("sys/search", { ...parseSearch(text), limit: RESULTS_MAX }, signal);
+	const { data } = await write("sys/search", { ...parseSearch(text), limit: RESULTS_MAX }, signal, PREVIEW);
 	return data.results.map(({ path, deleted }) => ({ name: path, path, icon: "key", detail: deleted && "Deleted" }));
 }
 
@@ -84,7 +84,7 @@ async function findCertificates(text, signal) {
 	const name = text.toLowerCase();
 	if (!HOST_NAME.test(name) || name.length > 253) return [];
 	const results = catalog.searchablePKI.slice(0, PKI_MOUNTS_MAX).map(async (mount) => {
-		const inventory = await read(`${mount}inventory`, { name, limit: RESULTS_MAX }, signal);
+		const inventory = await read(`${mount}inventory`, { name, limit: RESULTS_MAX }, signal, PREVIEW);
 		return Object.entries(inventory?.key_info ?? {}).map(([serial, certificate]) => ({
 			name: certificate.common_name || certificate.names[0],
 			path: `${mount}cert/${serial}`,

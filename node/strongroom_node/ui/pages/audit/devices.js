@@ -1,6 +1,6 @@
 // The audit devices, with their lag on the node that serves this page.
 
-import { loadCapabilities, read, remove } from "../../api.js";
+import { loadCapabilities, PREVIEW, read, remove } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
@@ -54,7 +54,7 @@ export async function openDevices(page, header) {
 	const hasLag = devices.length > 0 && can(METRICS, "read");
 	let lags = new Map();
 	async function refresh() {
-		const metrics = await read(METRICS, {}, page.signal).catch(() => null); // the lag is then shown as unknown
+		const metrics = await read(METRICS, {}, page.signal, PREVIEW).catch(() => null); // the lag is then shown as unknown
 		lags = new Map(listSeries(metrics?.Gauges, "audit.device.lag").map((gauge) => [gauge.Labels.device, gauge.Value]));
 	}
 	if (hasLag) {

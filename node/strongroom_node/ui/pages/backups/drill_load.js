@@ -1,6 +1,6 @@
 // Keep the cluster under a light load during a drill, and then read every acknowledged write back.
 
-import { read, write } from "../../api.js";
+import { PREVIEW, read, write } from "../../api.js";
 import { redraw } from "../../render.js";
 
 export const DRILL = "sys/drill";
@@ -33,7 +33,7 @@ export const createMeasurements = () => ({
 
 /** Return whether a key has the value that was written. Throws if the read fails. */
 const hasValue = async ({ path, value }, signal) =>
-	(await read(path, {}, limit(signal, REQUEST_TIMEOUT_MS)))?.value === value;
+	(await read(path, {}, limit(signal, REQUEST_TIMEOUT_MS), PREVIEW))?.value === value;
 
 /** Start the load. Return a function that stops it and waits for the requests in flight. */
 function startLoad({ load, drill }, signal) {
@@ -41,7 +41,7 @@ function startLoad({ load, drill }, signal) {
 	let count = 0;
 	async function writeKey() {
 		const entry = { path: `${mount}key-${count}`, value: `${id}-${count++}` };
-		await write(entry.path, { value: entry.value }, limit(signal, REQUEST_TIMEOUT_MS));
+		await write(entry.path, { value: entry.value }, limit(signal, REQUEST_TIMEOUT_MS), PREVIEW);
 		load.acknowledged.push(entry);
 	}
 	async function readKey() {
@@ -80,7 +80,7 @@ async function waitForOutcome(run, signal) {
 		run.phase = now < faultTime ? "warm-up" : run.drill.state === "running" ? "fault" : "recovery";
 		redraw();
 		if (run.drill.state === "running") {
-			const status = await read(DRILL, {}, limit(signal, POLL_TIMEOUT_MS)).catch(() => null);
+			const status = await read(DRILL, {}, limit(signal, POLL_TIMEOUT_MS), PREVIEW).catch(() => null);
 			if (status?.latest?.id === run.drill.id) run.drill = status.latest;
 			settleTime = Math.max(settleTime, Date.now() + SETTLE_MS);
 		} else if (run.drill.state === "aborted" || (now >= settleTime && [load.reads, load.writes].every(hasRecovered))) {

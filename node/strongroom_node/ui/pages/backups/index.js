@@ -1,6 +1,6 @@
 // Backups and drills: the schedules of automatic snapshots, snapshot files, and failover drills.
 
-import { list, loadCapabilities, read } from "../../api.js";
+import { list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Notice } from "../../components/basics.js";
 import { Empty, Page } from "../../components/page.js";
@@ -14,13 +14,13 @@ const TITLE = "Backups and drills";
 const POLL_INTERVAL_MS = 10_000; // every poll adds entries to the audit log
 const PENDING_INTERVAL_MS = 1000; // while a snapshot is being saved or verified
 
-async function load(signal) {
-	const { keys } = await list(CONFIG, {}, signal);
+async function load(signal, options = {}) {
+	const { keys } = await list(CONFIG, {}, signal, options);
 	const can = await loadCapabilities([
 		...[DRILL, DRILL_KEY, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
 		...keys.flatMap((name) => [CONFIG + name, STATUS + name]),
 	]);
-	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal) : null);
+	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal, options) : null);
 	const [leader, drill, ...schedules] = await Promise.all([
 		read("sys/leader", {}, signal),
 		hasEndpoint(DRILL) && readIfAllowed(DRILL),
@@ -54,7 +54,7 @@ export default async function openBackups(page) {
 		...(await load(page.signal)),
 		loadedAt: Date.now(),
 		refresh: async () =>
-			Object.assign(state, await load(page.signal).catch((error) => ({ error })), { loadedAt: Date.now() }),
+			Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error })), { loadedAt: Date.now() }),
 	};
 	const FileSection = createFileSection(state, page.signal);
 	const drills = createDrillSection(state, page);

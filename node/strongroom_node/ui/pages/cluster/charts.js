@@ -1,6 +1,6 @@
 // The cluster's request rate, latency and lag. The server has no history of the last two, so the page collects it.
 
-import { read } from "../../api.js";
+import { PREVIEW, read } from "../../api.js";
 import { TimeChart } from "../../components/chart.js";
 import { Section } from "../../components/page.js";
 import { h, redraw } from "../../render.js";
@@ -62,7 +62,7 @@ export function startCharts(page, can) {
 	const state = { requests: null, latencies: [] };
 	// After a failure, as during an election, the chart stays as it is until the next poll.
 	function poll(intervalMs, path, query, update) {
-		const task = () => read(path, query, page.signal).then(update, () => {});
+		const task = () => read(path, query, page.signal, PREVIEW).then(update, () => {});
 		task().then(redraw);
 		page.every(intervalMs, task);
 	}

@@ -1,6 +1,6 @@
 // Poll the cluster's health for the top bar and the cluster page, which share one state.
 
-import { loadCapabilities, read } from "../../api.js";
+import { loadCapabilities, PREVIEW, read } from "../../api.js";
 import { Icon } from "../../components/basics.js";
 import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
@@ -29,8 +29,8 @@ async function load(signal) {
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
 	const [{ nodes, leader_changes: leaderChanges }, autopilot, site] = await Promise.all([
-		read("sys/ha-status", { leader_changes: true }, signal),
-		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null,
+		read("sys/ha-status", { leader_changes: true }, signal, PREVIEW),
+		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal, PREVIEW) : null,
 		read("sys/replication/dr/status", {}, signal).catch(() => null),
 	]);
 	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site, leaderChanges };

@@ -1,6 +1,6 @@
 // The page of one list: its items with their main fields, and the deletion of several at once.
 
-import { loadCapabilities, read, remove } from "../../api.js";
+import { loadCapabilities, PREVIEW, read, remove } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { openNameList } from "../../components/name_list.js";
@@ -69,7 +69,7 @@ async function loadRows({ endpoint: { item }, values, signal }, rows, names) {
 		const path = paths[index];
 		const isPrefix = name.endsWith("/");
 		const isRead = hasFields && !isPrefix && isAllowed(can, item, path, "read");
-		const data = isRead ? await read(path, null, signal, { isPreview: true }).catch(() => null) : null; // its page shows the error
+		const data = isRead ? await read(path, null, signal, PREVIEW).catch(() => null) : null; // its page shows the error
 		rows.set(name, {
 			data: data && { ...data.connection_details, ...data },
 			canOpen: isPrefix ? can(path, "list") : canOpen(can, item, path) || isAllowed(can, item, path, "delete"),

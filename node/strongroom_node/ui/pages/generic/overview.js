@@ -1,6 +1,6 @@
 // A mount's overview: its lists, its settings and its actions.
 
-import { list, loadCapabilities } from "../../api.js";
+import { list, loadCapabilities, PREVIEW } from "../../api.js";
 import { Button, Icon } from "../../components/basics.js";
 import { GrantedPaths, loadGrantedPaths } from "../../components/name_list.js";
 import { Empty, Page, Section } from "../../components/page.js";
@@ -38,7 +38,7 @@ export async function openOverview({ mount, endpoints, signal }) {
 			const creator = canCreate(can, creators[index], creators[index]?.template) && creators[index];
 			const isPreviewed = isListable && endpoint.item; // a list without items, such as all accessors, can be large
 			const names = isPreviewed
-				? await list(endpoint.template, { limit: PREVIEW_NAMES + 1 }, signal, { isPreview: true }).catch(() => null)
+				? await list(endpoint.template, { limit: PREVIEW_NAMES + 1 }, signal, PREVIEW).catch(() => null)
 				: null;
 			const starters = listStarters(endpoint, endpoints).filter((other) => canOpen(can, other, other.template));
 			const paths = names?.keys.map((name) => formatItemPath(endpoint.item, {}, name)).slice(0, PREVIEW_NAMES) ?? [];

@@ -1,6 +1,6 @@
 // Load what the home page assesses. Nobody asked for these requests, so only those that the token may send are sent.
 
-import { list, loadCapabilities, read } from "../../api.js";
+import { ApprovalError, list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { catalog, hasEndpoint } from "../../catalog.js";
 import { redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
@@ -18,19 +18,19 @@ const ITEMS_MAX = 20;
 async function readPermitted(paths, capabilities, signal) {
 	const can = await loadCapabilities(paths);
 	const permitted = paths.filter((path) => can(path, ...capabilities));
-	return Promise.all(permitted.map(async (path) => ({ ...(await read(path, {}, signal)), path })));
+	return Promise.all(permitted.map(async (path) => ({ ...(await read(path, {}, signal, PREVIEW)), path })));
 }
 
 async function loadBackups(signal) {
 	if (!(await isClustered())) return undefined;
-	const { keys } = await list(SCHEDULES, {}, signal);
+	const { keys } = await list(SCHEDULES, {}, signal, PREVIEW);
 	const paths = keys.slice(0, ITEMS_MAX).map((name) => SCHEDULE_STATUS + name);
 	const statuses = await readPermitted(paths, ["read", "sudo"], signal);
 	return { count: keys.length, statuses, isPartial: statuses.length < keys.length };
 }
 
 async function loadSync(signal) {
-	const { key_info: names } = await list(DESTINATIONS, {}, signal);
+	const { key_info: names } = await list(DESTINATIONS, {}, signal, PREVIEW);
 	const paths = Object.entries(names).flatMap(([type, ofType]) =>
 		ofType.map((name) => `${DESTINATIONS}${type}${name}/associations`),
 	);
@@ -41,11 +41,11 @@ async function loadSync(signal) {
 async function loadMountCertificates(mount, signal) {
 	const end = new Date(Date.now() + CERTIFICATE_DAYS * 86_400_000).toISOString().replace(/\.\d+/, "");
 	const [inventory, issuers] = await Promise.all([
-		read(`${mount}inventory`, { ends_before: end, unreplaced: true }, signal),
-		list(`${mount}issuers`, {}, signal),
+		read(`${mount}inventory`, { ends_before: end, unreplaced: true }, signal, PREVIEW),
+		list(`${mount}issuers`, {}, signal, PREVIEW),
 	]);
 	const id = issuers.keys.find((key) => issuers.key_info[key].is_default);
-	const issuer = id && (await read(`${mount}issuer/${id}/json`, {}, signal));
+	const issuer = id && (await read(`${mount}issuer/${id}/json`, {}, signal, PREVIEW));
 	return {
 		mount,
 		expiring: Object.values(inventory?.key_info ?? {}).filter((certificate) => !certificate.revoked),
@@ -79,21 +79,21 @@ const SOURCES = {
 	leases: {
 		noun: "leases",
 		needs: ["sys/leases/count", "read"],
-		load: (signal) => read("sys/leases/count", { type: "irrevocable" }, signal),
+		load: (signal) => read("sys/leases/count", { type: "irrevocable" }, signal, PREVIEW),
 	},
 	sync: { noun: "sync", needs: [DESTINATIONS, "list"], endpoint: "sys/sync/config", load: loadSync },
 	drill: {
 		noun: "drills",
 		needs: ["sys/drill", "read", "sudo"],
 		clusterWide: true,
-		load: async (signal) => ((await isClustered()) ? read("sys/drill", {}, signal) : undefined),
+		load: async (signal) => ((await isClustered()) ? read("sys/drill", {}, signal, PREVIEW) : undefined),
 	},
 	quotas: {
 		noun: "rate limits",
 		needs: ["sys/quotas/rate-limit/", "list"],
 		endpoint: "sys/quotas/config",
 		clusterWide: true,
-		load: (signal) => list("sys/quotas/rate-limit", {}, signal),
+		load: (signal) => list("sys/quotas/rate-limit", {}, signal, PREVIEW),
 	},
 	trash: { noun: "the undo window", needs: ["sys/trash/mounts", "read"], clusterWide: true },
 };
@@ -117,10 +117,10 @@ export function startFacts(can, signal) {
 		if ((clusterWide && currentNamespace()) || (endpoint && !hasEndpoint(endpoint))) return;
 		if (needs && !can(needs[0], ...needs.slice(1))) return;
 		try {
-			facts.values[name] = await (load ? load(signal) : read(endpoint, {}, signal));
+			facts.values[name] = await (load ? load(signal) : read(endpoint, {}, signal, PREVIEW));
 			if (facts.values[name]) facts.checked.push(facts.values[name].isPartial ? `${noun} (in part)` : noun);
 		} catch (error) {
-			if (error.status !== 403) facts.failed.push(noun);
+			if (error.status !== 403 && !(error instanceof ApprovalError)) facts.failed.push(noun);
 		}
 	}
 	Promise.all(Object.entries(SOURCES).map(loadFact)).then(() => {

@@ -1,6 +1,6 @@
 // The secrets and credentials that the token can use, from a search and from the paths in its policies.
 
-import { list, loadCapabilities, write } from "../../api.js";
+import { list, loadCapabilities, PREVIEW, write } from "../../api.js";
 import { catalog, hasEndpoint } from "../../catalog.js";
 import { Button, Icon, VERBATIM } from "../../components/basics.js";
 import { loadGrantedPaths } from "../../components/name_list.js";
@@ -68,7 +68,7 @@ async function resolveGrant({ source, name, isPrefix, listPath }, can, signal) {
 		const pattern = `${source.route}${name}${isPrefix ? "*" : ""}`;
 		return [{ ...source, path: folder, icon: "folder", detail: pattern !== `${folder}*` && pattern }];
 	}
-	const { keys } = await list(listPath, {}, signal);
+	const { keys } = await list(listPath, {}, signal, PREVIEW);
 	const paths = keys.filter((key) => hasSegmentWildcard || key.startsWith(name)).map((key) => source.api + key);
 	const canUse = await loadCapabilities(paths);
 	return paths.filter((path) => canUse(path, source.capability)).map((path) => ({ ...source, path }));
@@ -88,7 +88,7 @@ async function loadGrants(signal) {
 }
 
 async function searchSecrets(signal) {
-	const { data } = await write("sys/search", { limit: ENTRIES_MAX }, signal);
+	const { data } = await write("sys/search", { limit: ENTRIES_MAX }, signal, PREVIEW);
 	const toAPIPath = ({ path, mount, name, kv_version: version }) => (version === 2 ? `${mount}data/${name}` : path);
 	const can = await loadCapabilities(data.results.map(toAPIPath));
 	return data.results

@@ -1,6 +1,6 @@
 // The health of the cluster, and the requests of the last day.
 
-import { read } from "../../api.js";
+import { PREVIEW, read } from "../../api.js";
 import { catalog, hasEndpoint } from "../../catalog.js";
 import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
@@ -48,7 +48,7 @@ export function openOverview(can, page) {
 	const state = { usage: null, error: "" };
 	async function load() {
 		try {
-			state.usage = await read(REQUESTS_PATH, { interval: "hour" }, page.signal);
+			state.usage = await read(REQUESTS_PATH, { interval: "hour" }, page.signal, PREVIEW);
 			state.error = state.usage ? "" : "the active node runs an earlier version";
 		} catch (error) {
 			state.error = error.message;

@@ -1,6 +1,6 @@
 // A folder: its secrets with their latest change, and actions for a selection.
 
-import { loadCapabilities, read } from "../../api.js";
+import { loadCapabilities, PREVIEW, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { GrantedPaths, loadGrantedPaths, openNameList } from "../../components/name_list.js";
@@ -122,9 +122,7 @@ function watchRows(folder, signal) {
 	const names = new WeakMap();
 	async function load(name, secret, can) {
 		const metadata =
-			secret.isVersioned &&
-			can(secret.api.metadata, "read") &&
-			(await read(secret.api.metadata, {}, signal, { isPreview: true }));
+			secret.isVersioned && can(secret.api.metadata, "read") && (await read(secret.api.metadata, {}, signal, PREVIEW));
 		const version = metadata?.versions?.[metadata.current_version];
 		details.set(name, {
 			metadata,

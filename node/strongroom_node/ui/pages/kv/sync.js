@@ -1,6 +1,6 @@
 // The external stores that a secret is synced to.
 
-import { loadCapabilities, send, write } from "../../api.js";
+import { loadCapabilities, PREVIEW, send, write } from "../../api.js";
 import { Button, Field, Options } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Time } from "../../components/page.js";
@@ -23,8 +23,10 @@ export async function openSync(page, secret) {
 	const fields = { mount: secret.mount.path.slice(0, -1), secret_name: secret.name };
 	const request = { label: "Read the status", method: "GET", path: SYNC_STATUS_PATH, query: fields };
 	let rows = [];
-	async function refresh() {
-		rows = Object.values((await send({ ...request, signal: page.signal }))?.data.associated_destinations ?? {});
+	async function refresh(options = {}) {
+		rows = Object.values(
+			(await send({ ...request, ...options, signal: page.signal }))?.data.associated_destinations ?? {},
+		);
 		redraw();
 	}
 	const [may, destinations] = await Promise.all([loadPermissions(secret), listPermittedDestinations(), refresh()]);
@@ -32,8 +34,11 @@ export async function openSync(page, secret) {
 		[...destinations, ...rows].flatMap((row) => [formatPath(row, "set"), formatPath(row, "remove")]),
 	);
 	// After a failure the last status stays, and the next poll tries again.
-	page.every(POLL_INTERVAL_MS, () => rows.some((row) => row.sync_status === "PENDING") && refresh().catch(() => {}));
-	const change = (destination, action) => write(formatPath(destination, action), fields).then(refresh);
+	page.every(
+		POLL_INTERVAL_MS,
+		() => rows.some((row) => row.sync_status === "PENDING") && refresh(PREVIEW).catch(() => {}),
+	);
+	const change = (destination, action) => write(formatPath(destination, action), fields).then(() => refresh());
 	const canSet = (destination) => may.read && can(formatPath(destination, "set"), "update");
 	const listUnused = () =>
 		destinations.filter((row) => canSet(row) && !rows.some(({ type, name }) => type === row.type && name === row.name));

@@ -1,6 +1,6 @@
 // One child namespace: its usage and limits, and the actions that lock and delete it.
 
-import { list, loadCapabilities, read, remove, write } from "../../api.js";
+import { list, loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
 import { Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
@@ -107,15 +107,17 @@ export async function openNamespace(page, name) {
 	const path = NAMESPACES + name;
 	const can = await loadCapabilities([path, USAGE, LIMITS + name, LOCK + name, UNLOCK + name]);
 	// A token that may only list namespaces gets the same record from the listing.
-	const load = async () =>
-		can(path, "read") ? read(path, {}, page.signal) : (await list(NAMESPACES, {}, page.signal)).key_info[`${name}/`];
+	const load = async (options = {}) =>
+		can(path, "read")
+			? read(path, {}, page.signal, options)
+			: (await list(NAMESPACES, {}, page.signal, options)).key_info[`${name}/`];
 	// Only the parent's listing has the usage of a locked namespace.
 	const [record, usages] = await Promise.all([
 		load(),
 		can(USAGE, "list") ? list(USAGE, { after: name.slice(0, -1) }, page.signal) : null,
 	]);
 	const state = { name, can, record, usage: usages?.key_info[`${name}/`], unlockKey: "", once: createShownOnce(page) };
-	const refresh = async () => (state.record = await load().catch(() => state.record));
+	const refresh = async () => (state.record = await load(PREVIEW).catch(() => state.record));
 	page.every(POLL_INTERVAL_MS, () => state.record?.tainted && refresh());
 	const requests = () => [
 		{ label: "Read the namespace", method: "GET", path },

@@ -1,6 +1,6 @@
 // Suggest the next segment of a path: mounts, the paths that an engine declares, and the names that the token may list.
 
-import { list, loadCapabilities } from "../../api.js";
+import { list, loadCapabilities, PREVIEW } from "../../api.js";
 import { catalog, loadDocument } from "../../catalog.js";
 import { CAPABILITIES, findRuleMount, isKV, isVersioned, KV_SECTIONS } from "./rules.js";
 
@@ -10,7 +10,7 @@ const UNSAFE_NAME = /^\+\/?$|[*"\\\n]|[{$]\{/;
 
 async function listNames(path, signal) {
 	if (path.split("/").includes("+") || !(await loadCapabilities([path]))(path, "list")) return [];
-	const { keys } = await list(path, { limit: NAMES_MAX }, signal);
+	const { keys } = await list(path, { limit: NAMES_MAX }, signal, PREVIEW);
 	return keys.filter((name) => !UNSAFE_NAME.test(name));
 }
 

@@ -1,6 +1,6 @@
 // The roles, users, groups and entities that hold a policy.
 
-import { read } from "../../api.js";
+import { PREVIEW, read } from "../../api.js";
 import { findMount } from "../../catalog.js";
 import { Icon, Notice } from "../../components/basics.js";
 import { Section } from "../../components/page.js";
@@ -51,7 +51,7 @@ function Holders({ holders, totals }) {
 export function openHolders(name, signal) {
 	/** @type {() => any} */
 	let view = () => h("p", { class: "muted", "aria-busy": true }, "Loading…");
-	read(HOLDERS + name, {}, signal)
+	read(HOLDERS + name, {}, signal, PREVIEW)
 		.then((data) => (view = () => (data ? Holders(data) : Notice("info", "The active node cannot list holders yet."))))
 		.catch((error) => (view = () => Notice("warning", `The holders failed to load: ${error.message}`)))
 		.then(redraw);

@@ -1,6 +1,6 @@
 // The sites: link a secondary, watch its lag, and switch over. A secondary has its own screen (see screen.js).
 
-import { loadCapabilities, read, write } from "../../api.js";
+import { loadCapabilities, PREVIEW, read, write } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { NodeLink } from "../../components/node_link.js";
@@ -122,14 +122,14 @@ export default async function openSites(page) {
 		allows: (path) => can(DR + path, "update", "sudo"),
 		refresh: () => loadStatus(state, page.signal),
 	};
-	async function loadReport() {
+	async function loadReport(options = {}) {
 		if (state.status.timeline > 1 && !state.report?.exact && can(`${DR}lost`, "read"))
-			state.report = await read(`${DR}lost`, {}, page.signal).catch(() => state.report);
+			state.report = await read(`${DR}lost`, {}, page.signal, options).catch(() => state.report);
 	}
 	await state.refresh();
 	await loadReport();
 	page.every(POLL_INTERVAL_MS, state.refresh);
-	page.every(REPORT_INTERVAL_MS, loadReport);
+	page.every(REPORT_INTERVAL_MS, () => loadReport(PREVIEW));
 	const activation = createActivation(state, page);
 	const SecondaryPanel = createSecondaryPanel(switchScreen);
 	return () => {

@@ -57,7 +57,7 @@ export const stopSyncing = (target, secret) =>
 		title: `Stop syncing ${secret.path}?`,
 		text: `Its copy in ${target.name} is deleted.`,
 		action: "Stop syncing",
-		run: () => change(target, "remove", secret).then(target.refresh),
+		run: () => change(target, "remove", secret).then(() => target.refresh()),
 	});
 
 /** @param {Target} target */

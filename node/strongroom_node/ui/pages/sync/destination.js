@@ -1,6 +1,6 @@
 // One sync destination: the status of each of its secrets, and its settings.
 
-import { loadCapabilities, read } from "../../api.js";
+import { loadCapabilities, PREVIEW, read } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { reportErrors } from "../../components/status.js";
@@ -100,9 +100,9 @@ export async function openDestination(page, destination) {
 		remove: !isPurging && can(`${statusPath}/remove`, "update"),
 		edit: !isPurging && can(path, "update"),
 	};
-	async function refresh() {
+	async function refresh(options = {}) {
 		if (!can(statusPath, "read")) return;
-		const secrets = await listSecrets(destination, signal);
+		const secrets = await listSecrets(destination, signal, options);
 		// Only a token that may read a secret may send it.
 		const canOnData = await loadCapabilities(secrets.filter(isRetriable).map(formatDataPath));
 		Object.assign(state, { secrets, canRead: (row) => canOnData(formatDataPath(row), "read") });
@@ -111,7 +111,7 @@ export async function openDestination(page, destination) {
 	await refresh();
 	// After a failure the last status stays, and the next poll tries again.
 	const isUnsettled = () => state.secrets?.some((row) => getState(row) !== "Synced");
-	page.every(POLL_INTERVAL_MS, () => isUnsettled() && refresh().catch(() => {}));
+	page.every(POLL_INTERVAL_MS, () => isUnsettled() && refresh(PREVIEW).catch(() => {}));
 	const actions = [
 		can(path, "delete") && Button({ kind: "danger", icon: "trash", onclick: () => deleteDestination(state) }, "Delete"),
 		may.add && Button({ kind: "primary", icon: "plus", onclick: () => addSecret(state) }, "Sync a secret"),

@@ -1,6 +1,6 @@
 // The sync destinations, each with the number of its secrets by status.
 
-import { loadCapabilities } from "../../api.js";
+import { loadCapabilities, PREVIEW } from "../../api.js";
 import { Badge, Button, Icon } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
@@ -27,7 +27,7 @@ function chooseStore(types) {
 // One at a time, because each response can have 20,000 secrets.
 async function loadCounts(destinations, counts, signal) {
 	for (const destination of destinations) {
-		const secrets = await listSecrets(destination, signal).catch(() => null);
+		const secrets = await listSecrets(destination, signal, PREVIEW).catch(() => null);
 		if (signal.aborted) return;
 		counts.set(destination, !secrets ? Badge("", "Unknown") : secrets.length ? Counts(secrets) : Muted("None yet"));
 		redraw();

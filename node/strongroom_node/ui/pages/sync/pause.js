@@ -1,11 +1,12 @@
 // The notice that sync is paused for the whole cluster.
 
-import { loadCapabilities, read, write } from "../../api.js";
+import { loadCapabilities, write } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
+import { readPreview } from "../preview.js";
 
 const CONFIG = "sys/sync/config";
 
@@ -18,7 +19,7 @@ async function resume() {
 /** Return the notice, or null if sync is running or the token cannot tell. */
 export async function loadPauseNotice() {
 	const can = await loadCapabilities([CONFIG]);
-	if (!hasEndpoint(CONFIG) || !can(CONFIG, "read") || !(await read(CONFIG)).disabled) return null;
+	if (!hasEndpoint(CONFIG) || !(await readPreview(can, CONFIG, null))?.disabled) return null;
 	return h(
 		"div",
 		{ class: "sync-paused" },

@@ -47,8 +47,8 @@ export async function listDestinations() {
  * @param {Destination} destination
  * @param {AbortSignal} signal
  */
-export async function listSecrets(destination, signal) {
-	const data = await read(`${formatDestinationPath(destination)}/associations`, {}, signal);
+export async function listSecrets(destination, signal, options = {}) {
+	const data = await read(`${formatDestinationPath(destination)}/associations`, {}, signal, options);
 	const byPath = Map.groupBy(Object.values(data?.associated_secrets ?? {}), (row) => `${row.mount}/${row.secret_name}`);
 	const rank = (row) => Object.keys(TONES).indexOf(getState(row));
 	return [...byPath]

@@ -1,6 +1,6 @@
 // The webhooks, with the state of their queues.
 
-import { list, loadCapabilities, read, remove, write } from "../../api.js";
+import { list, loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
 import { Badge, Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
@@ -16,11 +16,11 @@ const NEW_WEBHOOK = `${WEBHOOKS}new`; // stands for any name when the capabiliti
 const POLL_INTERVAL_MS = 10_000;
 const STATES = { ok: ["ok", "Healthy"], failing: ["danger", "Failing"], held: ["warning", "On hold"] };
 
-async function load(signal) {
-	const { keys } = await list(WEBHOOKS, {}, signal);
+async function load(signal, options = {}) {
+	const { keys } = await list(WEBHOOKS, {}, signal, options);
 	const paths = keys.flatMap((name) => ["", "/status", "/test", "/rotate-secret"].map((end) => WEBHOOKS + name + end));
 	const can = await loadCapabilities([NEW_WEBHOOK, ...paths]);
-	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal) : null);
+	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal, options) : null);
 	const webhooks = await Promise.all(
 		keys.map(async (name) => ({
 			name,
@@ -113,7 +113,7 @@ export default async function openWebhooks(page) {
 		...(await load(page.signal)),
 		once: createShownOnce(page),
 		secret: null,
-		refresh: async () => Object.assign(state, await load(page.signal).catch((error) => ({ error }))),
+		refresh: async () => Object.assign(state, await load(page.signal, PREVIEW).catch((error) => ({ error }))),
 	};
 	page.every(POLL_INTERVAL_MS, state.refresh);
 	const onclick = () => showSecretOf(state, () => editWebhook(null, state.webhooks));
