@@ -133,3 +133,29 @@ def test_person_and_group_are_edited_and_deleted_after_their_effect_is_shown(tab
     tab.click("Delete")
     tab.expect_status(f"Deleted {name}")
     assert api.read(f"identity/entity/id/{entity}") is api.read(f"auth/userpass/users/{name}") is None
+
+
+def test_job_and_its_rollback_stay_in_their_namespace_when_another_one_is_opened(tab, api):
+    first, second, held = api.create_namespace(), api.create_namespace(), []
+    for client in (first, second):
+        client.write("sys/auth/approle", type="approle")
+    first.mount("kv-v2")
+    second.write("sys/policies/acl/orders", policy="# of another team")
+    tab.allow("status of 400")
+    tab.go(f"auth/approle/?view=connect&namespace={first.namespace}")
+    tab.fill("Name", "orders")
+    tab.fill("Secret to read", "db")
+    url = "**/v1/auth/approle/role/orders"
+    tab.page.route(url, lambda route: held.append(route) if route.request.method == "POST" else route.continue_())
+    with tab.page.expect_request(lambda request: request.method == "POST" and request.url.endswith("role/orders")):
+        tab.click("Create role")
+    tab.page.evaluate("(hash) => { location.hash = hash; }", f"?namespace={second.namespace}")
+    expect(tab.page.get_by_text("The other namespace opens when")).to_be_visible()
+    held[0].fulfill(status=400, json={"errors": ["rejected"]})
+    tab.page.unroute(url)
+    tab.click("Discard")
+    tab.expect_title("Home")
+    assert tab.page.url.endswith(f"namespace={second.namespace}")
+    assert first.read("sys/policies/acl/orders") is None
+    assert second.read("sys/policies/acl/orders")["policy"] == "# of another team"
+    tab.go("")

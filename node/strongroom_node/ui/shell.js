@@ -1,5 +1,6 @@
 // The frame around every page after login: navigation, the top bar, keyboard shortcuts, and each page's lifetime.
 
+import { hasJobs, waitForJobs } from "./jobs.js";
 import { findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
 import { ApprovalLayer, watchApprovals } from "./components/approval_wait.js";
 import { Notice } from "./components/basics.js";
@@ -8,7 +9,7 @@ import { Empty, Failure, Page, Placeholder } from "./components/page.js";
 import { focusSearch } from "./components/search_box.js";
 import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
-import { clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast } from "./components/status.js";
+import { clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast, announce } from "./components/status.js";
 import { TopBar } from "./components/topbar.js";
 import { ManualLink } from "./manual.js";
 import { findPage, listPermitted, PAGES, refreshPagesWithData } from "./pages/registry.js";
@@ -126,6 +127,14 @@ const DISCARD = {
 const findQuestion = (page) => page?.questions.map((get) => get()).find(Boolean) ?? (page?.isDirty() && DISCARD);
 
 async function leavePage(state, { oldURL = location.href, newURL = location.href }) {
+	if (hasJobs() && currentNamespace() !== state.namespace) {
+		history.replaceState(null, "", oldURL);
+		closeDialog(); // a job may be waiting for a confirmation
+		announce("The other namespace opens when the change in progress has finished.", "info");
+		await waitForJobs();
+		clearStatus();
+		history.replaceState(null, "", newURL);
+	}
 	const question = findQuestion(state.page);
 	if (question) {
 		history.replaceState(null, "", oldURL);

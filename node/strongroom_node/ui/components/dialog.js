@@ -1,5 +1,6 @@
 // Modal dialogs. The browser traps the focus in them, closes them on Escape, and returns the focus afterwards.
 
+import { runJob } from "../jobs.js";
 import { h, redraw } from "../render.js";
 import { Button, Field, focus, Notice } from "./basics.js";
 
@@ -48,7 +49,7 @@ export async function confirmAction({ title, text, action, name, run, kind = "da
 		if (state.isBusy || state.mismatch) return;
 		state.isBusy = true;
 		try {
-			await run();
+			await runJob(run);
 			close(true);
 		} catch (error) {
 			Object.assign(state, { error: error.message, isBusy: false });

@@ -1,5 +1,6 @@
 // A form for declared fields (see `describeField` in openapi.js). A failed submission keeps everything that was typed.
 
+import { runJob } from "../jobs.js";
 import { encodeBase64, findNamedField, formatField, isEmpty, parseField } from "../field_values.js";
 import { h, redraw } from "../render.js";
 import { groupByTopic } from "../topics.js";
@@ -75,7 +76,7 @@ export function createForm({ fields, values = {}, submit, id = "field", topics =
 		try {
 			if (isEmpty(state.errors)) {
 				state.isSaved = true; // before `submit`, which may navigate
-				await submit(changes);
+				await runJob(() => submit(changes));
 			}
 		} catch (error) {
 			const field = error.status !== 403 && (error.field ?? findNamedField(fields, error.message)?.name);

@@ -1,5 +1,6 @@
 // The frame of a handwritten form, and writes that succeed or fail together.
 
+import { runJob } from "../jobs.js";
 import { h } from "../render.js";
 import { Button, Field, Notice } from "./basics.js";
 import { WhyDenied } from "./page.js";
@@ -13,7 +14,7 @@ export function JobForm({ state, action, kind = "primary", submit, others }, ...
 		if (state.isBusy) return;
 		Object.assign(state, { isBusy: true, error: null });
 		try {
-			await submit();
+			await runJob(submit);
 		} catch (error) {
 			state.error = error;
 		}

@@ -1,5 +1,6 @@
 // The editor of a policy. Before it saves a change, it shows the diff and the recent requests that would be denied.
 
+import { runJob } from "../../jobs.js";
 import { catalog, refreshMounts } from "../../catalog.js";
 import { Button, Field, focus, Notice } from "../../components/basics.js";
 import { createCodeEditor } from "../../components/code_editor.js";
@@ -72,7 +73,7 @@ export async function openEditor(page, existing) {
 		if (state.isBusy) return;
 		Object.assign(state, { error: null, isBusy: true });
 		try {
-			state.isSaved = await reviewAndSave({ name: getName(), before, text: editor.value, signal });
+			state.isSaved = await runJob(() => reviewAndSave({ name: getName(), before, text: editor.value, signal }));
 			if (state.isSaved) navigate(BASE + getName());
 		} catch (error) {
 			state.error = error;

@@ -88,6 +88,7 @@ function Rules(text, warnings) {
 
 async function confirmDeletion(name, isReversible, signal) {
 	const impact = await loadImpact(name, "", signal);
+	if (signal.aborted) return; // another namespace may be open, with a policy of the same name
 	const isDeleted = await confirmAction({
 		title: `Delete ${name}?`,
 		text: [h("p", null, "Tokens with this policy immediately lose what it grants."), impact()],
