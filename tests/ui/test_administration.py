@@ -194,3 +194,15 @@ def test_a_token_that_may_only_read_is_offered_no_changes(tab, api):
         tab.go(f"sys/{route}")
         assert set(tab.page.locator("main button").all_inner_texts()) - {""} == {"Copy as"}, route
     api.send("DELETE", f"sys/namespaces/{name}")
+
+
+def test_name_of_a_new_namespace_cannot_address_another_endpoint(tab, api):
+    other = api.create_namespace().namespace
+    tab.go("sys/namespaces/")
+    tab.click("Create a namespace")
+    field = tab.page.get_by_role("dialog").get_by_label("Name")
+    field.fill(f"api-lock/lock/{other}")
+    tab.click("Create")
+    assert field.evaluate("(input) => input.validity.patternMismatch")
+    assert not api.read(f"sys/namespaces/{other}")["locked"]
+    tab.click("Cancel")

@@ -47,6 +47,9 @@ export const TextField = (state, name, label, options = {}, ...children) =>
 		...children,
 	);
 
+/** The options of a field whose text becomes one segment of a path. With a slash, it could address another endpoint. */
+export const PATH_SEGMENT = { required: true, pattern: "[^\\/]+", title: "A name has no slash." };
+
 /**
  * Run `task(onFailure)`. If it throws, delete what it has created: call the functions that it passed, the last one first.
  * @param {(onFailure: (what: string, revert: () => Promise<unknown>) => void) => Promise<any>} task

@@ -4,7 +4,7 @@ import { remove, write } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
 import { Empty, Section, Time } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
@@ -71,7 +71,7 @@ function editSchedule(state, schedule) {
 		JobForm(
 			{ state: form, action: "Save schedule", submit: () => submit(close) },
 			!schedule &&
-				TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
+				TextField(form, "name", "Name", PATH_SEGMENT),
 			interval.view(),
 			TextField(form, "retain", "Snapshots to retain", {
 				type: "number",

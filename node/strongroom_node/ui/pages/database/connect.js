@@ -3,7 +3,7 @@
 import { loadCapabilities, read, send } from "../../api.js";
 import { Button, Options } from "../../components/basics.js";
 import { DropZone, FileButton } from "../../components/files.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
@@ -14,6 +14,9 @@ import { SETUP_STEPS } from "./common.js";
 import { PRODUCTS, TLS_MODES } from "./products.js";
 
 const VAULT_PREFIX = /^error creating database object: (error verifying connection: )?/;
+
+// The host becomes part of a URL. A pasted URL would store its password there, or replace the chosen encryption.
+const HOST = { required: true, pattern: "[^\\/@?#\\(\\)]+", title: "Enter only the host's name or address." };
 
 const getProduct = (state) => PRODUCTS.find(({ plugin }) => plugin === state.plugin);
 
@@ -52,11 +55,11 @@ function Fields(state) {
 		Row(
 			"product",
 			TextField(state, "plugin", "Product", { tag: "select" }, Options(products)),
-			TextField(state, "name", "Connection name", { required: true, placeholder: "shop" }),
+			TextField(state, "name", "Connection name", { ...PATH_SEGMENT, placeholder: "shop" }),
 		),
 		Row(
 			"server",
-			TextField(state, "host", "Host", { required: true, placeholder: "db.example.com" }),
+			TextField(state, "host", "Host", { ...HOST, placeholder: "db.example.com" }),
 			TextField(state, "port", "Port", { type: "number", min: 1, max: 65535, placeholder: product.port }),
 		),
 		product.hasDatabase && TextField(state, "database", "Database", { required: true }),

@@ -4,7 +4,7 @@ import { list, loadCapabilities, read, remove, send } from "../../api.js";
 import { Button, Notice, Options } from "../../components/basics.js";
 import { CodeView, createCodeEditor } from "../../components/code_editor.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, runWithRollback, TextField } from "../../components/job_form.js";
+import { JobForm, runWithRollback, TextField, PATH_SEGMENT } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
@@ -98,7 +98,7 @@ function Fields(page, state, names) {
 	return [
 		Row(
 			"name",
-			TextField(state, "name", "Role name", { required: true, placeholder: "reporting" }),
+			TextField(state, "name", "Role name", { ...PATH_SEGMENT, placeholder: "reporting" }),
 			TextField(state, "connectionName", "Connection", { tag: "select", oninput: onConnection }, Options(names)),
 		),
 		Row(

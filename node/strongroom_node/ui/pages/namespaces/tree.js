@@ -4,7 +4,7 @@ import { list, loadCapabilities, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
 import { Button, focus } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
 import { Empty, Page } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
@@ -60,7 +60,7 @@ function createNamespace() {
 		const name = state.name.trim();
 		// A write to an existing namespace would succeed, and erase its metadata.
 		const { keys } = await list(NAMESPACES);
-		if (keys.includes(`${name.replace(/^\/+|\/+$/g, "")}/`)) throw new Error(`The namespace ${name} already exists.`);
+		if (keys.includes(`${name}/`)) throw new Error(`The namespace ${name} already exists.`);
 		await write(NAMESPACES + name);
 		await refreshNamespaces();
 		announce(`Created ${name}.`);
@@ -70,7 +70,7 @@ function createNamespace() {
 	return openDialog("Create a namespace", (close) =>
 		JobForm(
 			{ state, action: "Create", submit, others: Button({ onclick: () => close() }, "Cancel") },
-			TextField(state, "name", "Name", { required: true, oncreate: focus, help }),
+			TextField(state, "name", "Name", { ...PATH_SEGMENT, oncreate: focus, help }),
 		),
 	);
 }

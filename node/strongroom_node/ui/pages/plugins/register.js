@@ -4,7 +4,7 @@ import { write } from "../../api.js";
 import { Field, Notice, Options } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { FileButton } from "../../components/files.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
@@ -93,7 +93,7 @@ export function registerPlugin(plugins) {
 				},
 				Options(Object.entries(KINDS)),
 			),
-			TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
+			TextField(form, "name", "Name", PATH_SEGMENT),
 			TextField(form, "command", "File name", { required: true }),
 			TextField(form, "sha256", "SHA-256", { required: true, class: "mono" }),
 			Optional(),

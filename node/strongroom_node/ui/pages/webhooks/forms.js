@@ -4,7 +4,7 @@ import { write } from "../../api.js";
 import { Field, Options } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
 import { h } from "../../render.js";
 
 export const WEBHOOKS = "sys/events/webhooks/";
@@ -41,7 +41,7 @@ export function editWebhook(webhook, others = []) {
 		JobForm(
 			{ state: form, action: "Save webhook", submit: () => submit(close) },
 			!webhook &&
-				TextField(form, "name", "Name", { required: true, pattern: "[^\\/]+", title: "A name has no slash." }),
+				TextField(form, "name", "Name", PATH_SEGMENT),
 			TextField(form, "url", "URL", {
 				type: "password",
 				required: !webhook,
