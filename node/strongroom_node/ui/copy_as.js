@@ -76,6 +76,10 @@ export function formatCurl(request, origin, namespace) {
 	return lines.join(" \\\n  ");
 }
 
+/** Format a rule. Wildcards and templates in `path` keep their meaning. */
+export const formatRule = (/** @type {string} */ path, /** @type {string[]} */ capabilities) =>
+	`path ${JSON.stringify(path)} {\n  capabilities = [${capabilities.map((name) => `"${name}"`).join(", ")}]\n}`;
+
 // A policy cannot escape a wildcard or a template. `is_literal_pattern` is the same test on the server.
 const NOT_LITERAL = /\*$|^\+(\/|$)|\/\+|\+\*|\{\{|\}\}|\$\{/;
 
@@ -83,6 +87,5 @@ const NOT_LITERAL = /\*$|^\+(\/|$)|\/\+|\+\*|\{\{|\}\}|\$\{/;
 export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo = false }) {
 	const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
 	if (NOT_LITERAL.test(target)) return null;
-	const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);
-	return `path ${JSON.stringify(target)} {\n  capabilities = [${names.join(", ")}]\n}`;
+	return formatRule(target, [...capabilities, ...(sudo ? ["sudo"] : [])]);
 }

@@ -1,6 +1,5 @@
 // The frame around every page after login: navigation, the top bar, keyboard shortcuts, and each page's lifetime.
 
-import { hasJobs, waitForJobs } from "./jobs.js";
 import { findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
 import { ApprovalLayer, watchApprovals } from "./components/approval_wait.js";
 import { Notice } from "./components/basics.js";
@@ -9,8 +8,9 @@ import { Empty, Failure, Page, Placeholder } from "./components/page.js";
 import { focusSearch } from "./components/search_box.js";
 import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
-import { clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast, announce } from "./components/status.js";
+import { announce, clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast } from "./components/status.js";
 import { TopBar } from "./components/topbar.js";
+import { hasJobs, waitForJobs } from "./jobs.js";
 import { ManualLink } from "./manual.js";
 import { findPage, listPermitted, PAGES, refreshPagesWithData } from "./pages/registry.js";
 import { h, redraw } from "./render.js";

@@ -71,6 +71,8 @@ export function Button({ kind = "", icon, label, busy, ...props }, ...text) {
 /** Draw a status. `tone` is `ok`, `warning`, `danger`, `info` or empty. */
 export const Badge = (tone, text) => h("span", { class: `badge ${tone}` }, tone && Icon(tone), text);
 
+export const Muted = (/** @type {Content} */ text) => h("span", { class: "muted" }, text);
+
 export const Notice = (tone, ...content) =>
 	h("div", { class: `notice ${tone}`, role: tone === "danger" ? "alert" : null }, Icon(tone), h("div", null, content));
 

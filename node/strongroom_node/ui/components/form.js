@@ -1,7 +1,7 @@
 // A form for declared fields (see `describeField` in openapi.js). A failed submission keeps everything that was typed.
 
-import { runJob } from "../jobs.js";
 import { encodeBase64, findNamedField, formatField, isEmpty, parseField } from "../field_values.js";
+import { runJob } from "../jobs.js";
 import { h, redraw } from "../render.js";
 import { groupByTopic } from "../topics.js";
 import { Button, Notice } from "./basics.js";

@@ -2,7 +2,7 @@
 
 import { runJob } from "../jobs.js";
 import { h } from "../render.js";
-import { Button, Field, Notice } from "./basics.js";
+import { Button, Field, Notice, Options } from "./basics.js";
 import { WhyDenied } from "./page.js";
 
 /**
@@ -46,6 +46,16 @@ export const TextField = (state, name, label, options = {}, ...children) =>
 		},
 		...children,
 	);
+
+/**
+ * Draw a field that selects `state[name]` among `choices` (see `Options`).
+ * @param {any} state
+ * @param {string} name
+ * @param {string} label
+ * @param {any[]} choices
+ */
+export const SelectField = (state, name, label, choices, options = {}) =>
+	TextField(state, name, label, { tag: "select", ...options }, Options(choices));
 
 /** The options of a field whose text becomes one segment of a path. With a slash, it could address another endpoint. */
 export const PATH_SEGMENT = { required: true, pattern: "[^\\/]+", title: "A name has no slash." };

@@ -1,7 +1,7 @@
 // Leases by application, and the leases of one application.
 
 import { list, loadCapabilities, read, write } from "../api.js";
-import { Button } from "../components/basics.js";
+import { Button, Muted } from "../components/basics.js";
 import { confirmAction } from "../components/dialog.js";
 import { Empty, Page, Time } from "../components/page.js";
 import { startScan } from "../components/scan.js";
@@ -150,13 +150,7 @@ async function openOwner({ path, signal }, id) {
 			columns: [
 				{
 					title: "Lease",
-					cell: (lease) =>
-						h(
-							"code",
-							{ title: lease.lease_id },
-							lease.path,
-							h("span", { class: "muted" }, `/…${lease.lease_id.slice(-8)}`),
-						),
+					cell: (lease) => h("code", { title: lease.lease_id }, lease.path, Muted(`/…${lease.lease_id.slice(-8)}`)),
 				},
 				{ title: "Type", cell: (lease) => lease.type },
 				{ title: "Issued", cell: (lease) => Time(lease.issue_time) },

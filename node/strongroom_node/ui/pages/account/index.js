@@ -1,12 +1,13 @@
 // The caller's own token, password and MFA devices.
 
 import { loadCapabilities, read } from "../../api.js";
-import { Badge, Button } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { CodeBlock, Page, Placeholder, Section } from "../../components/page.js";
 import { References } from "../../components/picker.js";
 import { Moment } from "../../components/record.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Properties, Table } from "../../components/table.js";
+import { formatRule } from "../../copy_as.js";
 import { formatRelative } from "../../format.js";
 import { POLICIES } from "../../references.js";
 import { h } from "../../render.js";
@@ -14,11 +15,9 @@ import { currentNamespace, navigate } from "../../router.js";
 import { renew, session } from "../../session.js";
 import { formatMethod, TOTP } from "../mfa/coverage.js";
 import { enroll } from "../mfa/enroll.js";
-import { Muted } from "../people/common.js";
 import { ENTITY, findUserPath, formatName } from "../people/directory.js";
 import { createPasswordForm } from "../people/password_form.js";
 
-const formatRule = (path, capability) => `path "${path}" {\n  capabilities = ["${capability}"]\n}`;
 const MFA_RULES = { [`${TOTP}status`]: "read", [`${TOTP}generate`]: "update", [`${TOTP}verify`]: "update" };
 
 export default async function openAccount({ path }) {
@@ -68,12 +67,12 @@ async function openPassword(alias) {
 	if ((await loadCapabilities([path]))(path, "update"))
 		return createPasswordForm(findUserPath(alias), "Change password");
 	const template = `${alias.mount_path}users/{{identity.entity.aliases.${alias.mount_accessor}.name}}/password`;
-	return () => MissingRule("change your password", formatRule(template, "update"));
+	return () => MissingRule("change your password", formatRule(template, ["update"]));
 }
 
 async function openMFA(can) {
 	if (!can(`${TOTP}status`, "read") || !can(`${TOTP}generate`, "update")) {
-		const rules = Object.entries(MFA_RULES).map(([path, capability]) => formatRule(path, capability));
+		const rules = Object.entries(MFA_RULES).map(([path, capability]) => formatRule(path, [capability]));
 		return () => MissingRule("enroll a device", rules.join("\n"));
 	}
 	const methods = (await read(`${TOTP}status`))?.methods ?? [];

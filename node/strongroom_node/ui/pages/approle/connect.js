@@ -2,9 +2,9 @@
 
 import { loadCapabilities, read, remove, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
-import { Button, Notice, Options } from "../../components/basics.js";
+import { Button, Notice } from "../../components/basics.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, runWithRollback, TextField } from "../../components/job_form.js";
+import { JobForm, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
 import { CodeBlock, Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { POLICIES } from "../../references.js";
@@ -75,7 +75,12 @@ export async function openConnect(page) {
 }
 
 const SecretFields = (state, stores, { name, secret, policy }) => [
-	TextField(state, "store", "Secrets engine", { tag: "select" }, Options(stores.map(({ path }) => path))),
+	SelectField(
+		state,
+		"store",
+		"Secrets engine",
+		stores.map(({ path }) => path),
+	),
 	TextField(state, "path", "Secret to read", {
 		placeholder: "orders/db",
 		help: "End it with a slash for a whole folder. Leave it empty to use only existing policies.",

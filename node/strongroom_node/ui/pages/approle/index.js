@@ -11,16 +11,15 @@ import { formatSpan, pluralize } from "../../format.js";
 import { POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
+import { openGenerated } from "../engine_header.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import { AllOperations, createFilteredTable } from "../people/common.js";
 import { listAll } from "../people/directory.js";
 import { openConnect } from "./connect.js";
 import { canDeliver, createDelivery, listRolePaths } from "./delivery.js";
 
-const openGeneric = async (page) => (await import("../generic/index.js")).default(page);
-
 export default function openAppRole(page) {
-	if (page.query.view === "edit") return openGeneric(page);
+	if (page.query.view === "edit") return openGenerated(page);
 	if (page.path !== page.mount.path) return openRole(page);
 	return page.query.view === "connect" ? openConnect(page) : openRoles(page);
 }
@@ -29,7 +28,7 @@ async function openRoles(page) {
 	const { mount, signal } = page;
 	const base = `${mount.path}role/`;
 	const can = await loadCapabilities([...listMountPaths(mount), base, ...listRolePaths(`${base}name`)]);
-	if (!can(base, "list")) return openGeneric(page); // it shows the paths in the token's policies
+	if (!can(base, "list")) return openGenerated(page); // it shows the paths in the token's policies
 	const roles = await listAll(base, signal);
 	const Connect = () =>
 		can(`${base}name`, "read", "create") &&
@@ -64,7 +63,7 @@ async function openRole(page) {
 	const name = path.split("/").at(-1);
 	const can = await loadCapabilities([...listRolePaths(path), `${path}/secret-id/`]);
 	const role = can(path, "read") && (await read(path));
-	if (!role) return openGeneric(page);
+	if (!role) return openGenerated(page);
 	const delivery = createDelivery(page);
 	const deliver = reportErrors(() => delivery.generate(name));
 	const formatTTL = (seconds, fallback) => (seconds ? formatSpan(seconds) : fallback);

@@ -2,6 +2,7 @@
 
 import { loadCapabilities, send, write } from "../../api.js";
 import { Factors, REASON_CHARACTERS_MAX } from "../../components/approval.js";
+import { Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextField } from "../../components/job_form.js";
 import { maskAll, SecretValue } from "../../components/secret_value.js";
@@ -25,7 +26,7 @@ const Summary = (request) =>
 		["Requester", formatRequester(request)],
 		["Token", request.request_display_name],
 		["Request", h("code", null, `${request.request_operation} ${request.request_path}`)],
-		["Reason", request.reason || h("span", { class: "muted" }, "None")],
+		["Reason", request.reason || Muted("None")],
 		["Approvals", Factors(request)],
 	]);
 
@@ -37,9 +38,7 @@ function Data(data) {
 			: [[name, value]],
 	);
 	const Value = (name, value, index) =>
-		value === REDACTED
-			? h("span", { class: "muted" }, "Hidden from you")
-			: SecretValue(name, value, `request ${index}`);
+		value === REDACTED ? Muted("Hidden from you") : SecretValue(name, value, `request ${index}`);
 	return [
 		h("h3", null, "What it sends"),
 		Properties(fields.map(([name, value], index) => [h("code", null, name), Value(name, value, index)])),

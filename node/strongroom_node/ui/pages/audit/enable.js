@@ -1,9 +1,9 @@
 // The dialog that enables an audit device.
 
 import { write } from "../../api.js";
-import { Button, Options } from "../../components/basics.js";
+import { Button } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, SelectField, TextField } from "../../components/job_form.js";
 import { createMapRows } from "../../components/map_rows.js";
 import { announce } from "../../components/status.js";
 import { h } from "../../render.js";
@@ -42,7 +42,7 @@ export function enableDevice(base) {
 		const choices = Object.entries(TYPES).map(([type, { title }]) => [type, title]);
 		return JobForm(
 			{ state, action: "Enable", submit: () => submit(close), others: Button({ onclick: () => close() }, "Cancel") },
-			TextField(state, "type", "Type", { tag: "select" }, Options(choices)),
+			SelectField(state, "type", "Type", choices),
 			TextField(state, option, label, { class: "mono", required: true, ...control }),
 			TextField(state, "name", "Name", { placeholder: state.type }),
 			TextField(state, "description", "Description"),

@@ -1,8 +1,8 @@
 // Who read or changed a path, from the audit logs of all nodes.
 
 import { read } from "../../api.js";
-import { Button, Notice, Options } from "../../components/basics.js";
-import { TextField } from "../../components/job_form.js";
+import { Button, Notice } from "../../components/basics.js";
+import { SelectField, TextField } from "../../components/job_form.js";
 import { Empty, Page, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
 import { reportErrors } from "../../components/status.js";
@@ -44,15 +44,14 @@ const NoDevice = () =>
 	});
 
 function Filters(state) {
-	const Select = (name, label, choices) => TextField(state, name, label, { tag: "select" }, Options(choices));
 	const onsubmit = () => navigate(FIND, { ...state, path: state.path.trim() || "*", caller: state.caller.trim() });
 	return h(
 		"form",
 		{ class: "full audit-filters", onsubmit },
 		TextField(state, "path", "Path", { class: "mono", placeholder: "secret/team/db or secret/*" }),
 		TextField(state, "caller", "Caller", { placeholder: "Name, role or address" }),
-		Select("result", "Result", [["", "Any"], ...Object.keys(RESULTS)]),
-		Select("hours", "Period", PERIODS),
+		SelectField(state, "result", "Result", [["", "Any"], ...Object.keys(RESULTS)]),
+		SelectField(state, "hours", "Period", PERIODS),
 		Button({ kind: "primary", type: "submit" }, "Search"),
 	);
 }

@@ -1,10 +1,10 @@
 // Run a failover drill, and watch its reads and writes.
 
 import { send, write } from "../../api.js";
-import { Badge, Button, Field, Notice, Options } from "../../components/basics.js";
+import { Badge, Button, Notice } from "../../components/basics.js";
 import { TimeChart } from "../../components/chart.js";
 import { openDialog } from "../../components/dialog.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, SelectField, TextField } from "../../components/job_form.js";
 import { NodeLink } from "../../components/node_link.js";
 import { Section, Time } from "../../components/page.js";
 import { Steps } from "../../components/steps.js";
@@ -53,16 +53,7 @@ function planDrill({ drill, leader }) {
 	return openDialog("Run a failover drill", (close) =>
 		JobForm(
 			{ state: form, action: "Start the drill", submit: () => submit(close) },
-			Field(
-				{
-					id: "fault",
-					label: "Fault",
-					tag: "select",
-					value: form.kind,
-					onchange: ({ target }) => (form.kind = target.value),
-				},
-				Options(Object.entries(KINDS)),
-			),
+			SelectField(form, "kind", "Fault", Object.entries(KINDS)),
 			isSilence() &&
 				TextField(form, "seconds", "Seconds of silence", { type: "number", min: 1, max: 30, required: true }),
 			h(

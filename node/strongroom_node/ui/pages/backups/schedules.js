@@ -1,10 +1,10 @@
 // The schedules of automatic snapshots: their latest results, and the form that adds or changes one.
 
 import { remove, write } from "../../api.js";
-import { Badge, Button } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
+import { JobForm, PATH_SEGMENT, TextField } from "../../components/job_form.js";
 import { Empty, Section, Time } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
@@ -29,7 +29,7 @@ function formatSize(bytes) {
 }
 
 function Result({ status }) {
-	if (!status) return h("span", { class: "muted" }, "Your token may not read the status.");
+	if (!status) return Muted("Your token may not read the status.");
 	const Problem = (tone, title, reason) => [Badge(tone, title), h("p", { class: "help" }, reason)];
 	if (status.consecutive_errors) return Problem("danger", "Failed", status.last_snapshot_error);
 	if (status.snapshot_start || !status.last_snapshot_end) return Badge("info", "Saving");
@@ -70,8 +70,7 @@ function editSchedule(state, schedule) {
 	openDialog(schedule ? `Edit the schedule ${schedule.name}` : "Add a schedule", (close) =>
 		JobForm(
 			{ state: form, action: "Save schedule", submit: () => submit(close) },
-			!schedule &&
-				TextField(form, "name", "Name", PATH_SEGMENT),
+			!schedule && TextField(form, "name", "Name", PATH_SEGMENT),
 			interval.view(),
 			TextField(form, "retain", "Snapshots to retain", {
 				type: "number",

@@ -2,6 +2,7 @@
 
 import { loadCapabilities } from "../../api.js";
 import { Badge, Notice } from "../../components/basics.js";
+import { NodeLink } from "../../components/node_link.js";
 import { Empty, Failure, Page, Section, Time } from "../../components/page.js";
 import { Moment } from "../../components/record.js";
 import { Table } from "../../components/table.js";
@@ -18,11 +19,8 @@ const POLL_INTERVAL_MS = 2000;
 
 const formatDisk = ({ disk_free_bytes: bytes }) => (bytes == null ? "unknown" : formatBytes(bytes));
 
-// A sealed node looks unreachable, and its own UI unseals it. Nodes report their addresses, so check the scheme.
-const Address = ({ api_address: address }) =>
-	/^https?:\/\//.test(address)
-		? h("a", { href: `${address.replace(/\/$/, "")}/ui/#sys/ha-status`, target: "_blank" }, address)
-		: address;
+// A sealed node looks unreachable, and its own UI unseals it.
+const Address = ({ api_address: address }) => NodeLink({ address, path: "sys/ha-status" });
 
 function Nodes({ nodes, isStale }, can) {
 	return Table({

@@ -1,9 +1,9 @@
 // Connect a database. The server stores the connection only after a test login.
 
 import { loadCapabilities, read, send } from "../../api.js";
-import { Button, Options } from "../../components/basics.js";
+import { Button } from "../../components/basics.js";
 import { DropZone, FileButton } from "../../components/files.js";
-import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
+import { JobForm, PATH_SEGMENT, SelectField, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
@@ -54,7 +54,7 @@ function Fields(state) {
 	return [
 		Row(
 			"product",
-			TextField(state, "plugin", "Product", { tag: "select" }, Options(products)),
+			SelectField(state, "plugin", "Product", products),
 			TextField(state, "name", "Connection name", { ...PATH_SEGMENT, placeholder: "shop" }),
 		),
 		Row(
@@ -73,7 +73,7 @@ function Fields(state) {
 			{ class: "help engine-note" },
 			`An account only for this connection, which creates the users. ${product.needs}`,
 		),
-		TextField(state, "tls", "Encryption", { tag: "select" }, Options(Object.entries(TLS_MODES))),
+		SelectField(state, "tls", "Encryption", Object.entries(TLS_MODES)),
 		state.tls === "verify-full" && CAField(state),
 	];
 }

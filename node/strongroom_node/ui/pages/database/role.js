@@ -1,10 +1,10 @@
 // Create a role from a preset, and add it to the roles that its connection allows.
 
 import { list, loadCapabilities, read, remove, send } from "../../api.js";
-import { Button, Notice, Options } from "../../components/basics.js";
+import { Button, Notice } from "../../components/basics.js";
 import { CodeView, createCodeEditor } from "../../components/code_editor.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, runWithRollback, TextField, PATH_SEGMENT } from "../../components/job_form.js";
+import { JobForm, PATH_SEGMENT, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
@@ -99,11 +99,11 @@ function Fields(page, state, names) {
 		Row(
 			"name",
 			TextField(state, "name", "Role name", { ...PATH_SEGMENT, placeholder: "reporting" }),
-			TextField(state, "connectionName", "Connection", { tag: "select", oninput: onConnection }, Options(names)),
+			SelectField(state, "connectionName", "Connection", names, { oninput: onConnection }),
 		),
 		Row(
 			"access",
-			TextField(state, "access", "Access", { tag: "select", oninput: onAccess }, Options(titles)),
+			SelectField(state, "access", "Access", titles, { oninput: onAccess }),
 			preset && TextField(state, "scope", preset.scope, { required: true }),
 		),
 		preset?.help && h("p", { class: "help engine-note" }, preset.help),

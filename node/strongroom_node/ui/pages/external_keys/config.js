@@ -1,7 +1,7 @@
 // One HSM or KMS: its keys with their grants, and its settings.
 
 import { list, loadCapabilities, read, remove } from "../../api.js";
-import { Badge, Button } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Value } from "../../components/record.js";
@@ -55,9 +55,7 @@ function Keys(keys, provider, configPath) {
 			}),
 		);
 	const Location = ({ data }) =>
-		listValues(provider.key, data).map(({ label, value }) =>
-			h("div", null, h("span", { class: "muted" }, `${label} `), String(value)),
-		);
+		listValues(provider.key, data).map(({ label, value }) => h("div", null, Muted(`${label} `), String(value)));
 	function Actions(key) {
 		const onclick = () => confirmDeletion(key, `The key's grants are deleted with it. ${CONSEQUENCE}`, configPath);
 		const deletion = Button({ kind: "quiet", icon: "trash", label: `Delete ${key.name}`, onclick });
@@ -108,7 +106,7 @@ export async function openConfig({ signal }, name) {
 	const edit = can(path, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit");
 	const settings = listValues(provider.config, config).map(({ label, value, isSecret }) => [
 		label,
-		isSecret ? h("span", { class: "muted" }, "Stored, and never shown") : Value(label, value, {}),
+		isSecret ? Muted("Stored, and never shown") : Value(label, value, {}),
 	]);
 	return () =>
 		Page(

@@ -2,9 +2,9 @@
 
 import { loadCapabilities, remove, send, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
-import { Button, Icon, Notice, Options } from "../../components/basics.js";
+import { Button, Icon, Muted, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
-import { TextField } from "../../components/job_form.js";
+import { SelectField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
@@ -47,7 +47,7 @@ async function confirmGrant(key) {
 		const isRisky = types.includes("transit") && types.some((type) => type === "pki" || type === "ssh");
 		const choices = key.candidates.map(({ path, type }) => [path, `${path} (${type})`]);
 		return [
-			TextField(state, "path", "Mount", { tag: "select" }, Options(choices)),
+			SelectField(state, "path", "Mount", choices),
 			h(
 				"p",
 				null,
@@ -77,7 +77,7 @@ async function confirmRemoval(key, { path, isStale }) {
 
 /** Draw the grants of a key. */
 export function Grants(key) {
-	if (!key.grants.length) return h("span", { class: "muted" }, "No mount");
+	if (!key.grants.length) return Muted("No mount");
 	const Grant = (grant) =>
 		h(
 			"span",

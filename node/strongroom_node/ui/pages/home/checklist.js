@@ -1,7 +1,7 @@
 // The items of the production checklist whose state the API reveals. It disappears when all are done.
 
 import { catalog } from "../../catalog.js";
-import { Icon } from "../../components/basics.js";
+import { Icon, Muted } from "../../components/basics.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
 import { findLink } from "./attention.js";
@@ -57,7 +57,7 @@ export const openChecklist = (facts) => () => {
 		h(
 			"details",
 			{ class: "card home-checklist", open: done < items.length / 2 },
-			h("summary", null, "Production checklist ", h("span", { class: "muted" }, `${done} of ${items.length} done`)),
+			h("summary", null, "Production checklist ", Muted(`${done} of ${items.length} done`)),
 			h("ul", null, items.map(Item)),
 		)
 	);

@@ -1,7 +1,7 @@
 // Who may read or change a secret, and who did.
 
 import { send } from "../../api.js";
-import { Badge, Field, Notice, Options } from "../../components/basics.js";
+import { Badge, Field, Muted, Notice, Options } from "../../components/basics.js";
 import { Page, Section, Time } from "../../components/page.js";
 import { Table } from "../../components/table.js";
 import { formatLabel, pluralize } from "../../format.js";
@@ -26,7 +26,7 @@ const HOLDER_COLUMNS = [
 ];
 const POLICY_COLUMNS = [
 	{ title: "Policy", cell: (row) => PolicyLink(row.name) },
-	{ title: "Rule", cell: (row) => [h("code", null, row.path), h("span", { class: "muted" }, `, line ${row.line}`)] },
+	{ title: "Rule", cell: (row) => [h("code", null, row.path), Muted(`, line ${row.line}`)] },
 	{ title: "Access", cell: Access },
 ];
 

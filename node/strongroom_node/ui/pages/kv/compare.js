@@ -1,7 +1,7 @@
 // Compare the entries of a folder, such as dev/, staging/ and prod/, key by key, and copy a key from one to another.
 
 import { list, loadCapabilities } from "../../api.js";
-import { Badge, Button, Field, Notice, Options } from "../../components/basics.js";
+import { Badge, Button, Field, Muted, Notice, Options } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { SecretDiff } from "../../components/diff.js";
 import { Empty, Page, Placeholder } from "../../components/page.js";
@@ -103,7 +103,7 @@ function Result(state) {
 	const { columns, rows } = state.result;
 	const count = (name) => rows.filter((row) => row.state === name).length;
 	const shown = rows.filter((row) => !state.hidesEqual || row.state !== "equal");
-	const KeyCell = ({ name, key }) => h("code", null, name && h("span", { class: "muted" }, `${name} › `), key);
+	const KeyCell = ({ name, key }) => h("code", null, name && Muted(`${name} › `), key);
 	const isShown = isRevealed(state);
 	const onchange = (event) => (state.hidesEqual = event.target.checked);
 	return h(
@@ -155,7 +155,7 @@ function Result(state) {
 }
 
 function Cell(state, row, cell) {
-	if (cell.state === "unknown") return h("span", { class: "muted" }, "Not read");
+	if (cell.state === "unknown") return Muted("Not read");
 	const { column, variant } = cell;
 	const secret = locateCell(column, row.name);
 	const sources = row.cells.filter((other) => other.state === "present" && other.variant !== variant);

@@ -1,7 +1,7 @@
 // What was deleted below a folder: secrets whose latest version is deleted, and secrets removed with their history.
 
 import { loadCapabilities, read, write } from "../../api.js";
-import { Button, Field, Icon, Notice } from "../../components/basics.js";
+import { Button, Field, Icon, Muted, Notice } from "../../components/basics.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
 import { reportErrors } from "../../components/status.js";
@@ -31,7 +31,7 @@ function DeletedSecrets(folder, rows) {
 	const undelete = async (row) => undeleteVersion(row, await loadPermissions(row), row.version).then(reload);
 	const Action = (row) =>
 		describeState(row.details) === "destroyed"
-			? h("span", { class: "muted" }, "Destroyed")
+			? Muted("Destroyed")
 			: row.canUndelete &&
 				Button(
 					{

@@ -1,14 +1,13 @@
 // The MFA state of one person.
 
 import { loadCapabilities, write } from "../../api.js";
-import { Badge, Button, Notice } from "../../components/basics.js";
+import { Badge, Button, Muted, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Section } from "../../components/page.js";
 import { reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
-import { Muted } from "../people/common.js";
 import { formatName, listAll } from "../people/directory.js";
 import { coversAlias, ENFORCEMENTS, formatEnrolledPath, formatMethod, isEnrolled, METHODS, TOTP } from "./coverage.js";
 import { enroll } from "./enroll.js";

@@ -2,7 +2,7 @@
 
 import { list, loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
-import { Button, Notice } from "../../components/basics.js";
+import { Button, Muted, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextField } from "../../components/job_form.js";
 import { Empty, Page, Section, splitCrumbs } from "../../components/page.js";
@@ -75,10 +75,7 @@ function Actions(state) {
 function Limits({ name, usage, record, can }) {
 	const canEdit = !record.tainted && can(LIMITS + name, "update");
 	const actions = canEdit && Button({ icon: "edit", onclick: () => editLimits(name, usage) }, "Edit limits");
-	const Value = (resource) => [
-		Usage(usage, resource),
-		!usage[`max_${resource}`] && h("span", { class: "muted" }, ", no limit"),
-	];
+	const Value = (resource) => [Usage(usage, resource), !usage[`max_${resource}`] && Muted(", no limit")];
 	return Section(
 		{ title: "Usage and limits", actions },
 		Properties([

@@ -4,7 +4,7 @@ import { list, loadCapabilities, write } from "../../api.js";
 import { refreshNamespaces } from "../../catalog.js";
 import { Button, focus } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
-import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
+import { JobForm, PATH_SEGMENT, TextField } from "../../components/job_form.js";
 import { Empty, Page } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";

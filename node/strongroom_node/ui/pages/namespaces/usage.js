@@ -1,9 +1,8 @@
 // A namespace's state, and its usage against its limits.
 
-import { Badge } from "../../components/basics.js";
+import { Badge, Muted } from "../../components/basics.js";
 import { Bar } from "../../components/chart.js";
 import { formatBytes } from "../../format.js";
-import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 
 export const NAMESPACES = "sys/namespaces/";
@@ -26,7 +25,7 @@ export function Usage(usage, resource) {
 	const max = usage[`max_${resource}`];
 	if (!max) return format(value);
 	const tone = value >= max ? "danger" : value >= WARNING_SHARE * max ? "warning" : undefined;
-	const limit = h("span", { class: "muted" }, ` of ${format(max)}`);
+	const limit = Muted(` of ${format(max)}`);
 	return Bar({ value, max, tone, text: [format(value), limit] });
 }
 

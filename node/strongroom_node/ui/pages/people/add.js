@@ -2,8 +2,8 @@
 
 import { loadCapabilities, read, remove, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
-import { Button, Notice, Options } from "../../components/basics.js";
-import { JobForm, runWithRollback, TextField } from "../../components/job_form.js";
+import { Button, Notice } from "../../components/basics.js";
+import { JobForm, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
@@ -95,12 +95,11 @@ function LoginFields(state, mounts, isExisting) {
 	}
 	const hasPassword = mounts.find(({ path }) => path === state.mount).type === "userpass";
 	return [
-		TextField(
+		SelectField(
 			state,
 			"mount",
 			"Logs in with",
-			{ tag: "select" },
-			Options(mounts.map(({ path, description }) => [path, description ? `${path} (${description})` : path])),
+			mounts.map(({ path, description }) => [path, description ? `${path} (${description})` : path]),
 		),
 		TextField(state, "username", "Username", {
 			required: true,

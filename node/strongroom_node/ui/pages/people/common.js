@@ -1,6 +1,6 @@
 // What the pages of people, groups and MFA draw alike.
 
-import { Button } from "../../components/basics.js";
+import { Button, Muted } from "../../components/basics.js";
 import { References } from "../../components/picker.js";
 import { Table } from "../../components/table.js";
 import { POLICIES } from "../../references.js";
@@ -9,8 +9,6 @@ import { link } from "../../router.js";
 import { ENTITY, formatLogin } from "./directory.js";
 
 const PAGE_ROWS = 50;
-
-export const Muted = (text) => h("span", { class: "muted" }, text);
 
 export const AllOperations = (path) => Button({ kind: "quiet", href: link(path, { view: "all" }) }, "All operations");
 

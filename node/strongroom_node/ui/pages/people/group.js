@@ -1,7 +1,7 @@
 // One group: its policies, and its members by name.
 
 import { loadCapabilities, read, remove } from "../../api.js";
-import { Badge, Button } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { createPicker, References } from "../../components/picker.js";
@@ -11,7 +11,7 @@ import { pluralize } from "../../format.js";
 import { GROUPS, getChoices, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate, reload } from "../../router.js";
-import { AllOperations, createFilteredTable, Muted, PersonLink, PolicyEffect, UnreadableGroups } from "./common.js";
+import { AllOperations, createFilteredTable, PersonLink, PolicyEffect, UnreadableGroups } from "./common.js";
 import { changeMembers, collectPolicies, compare, GROUP, PEOPLE, readGroups, subtract } from "./directory.js";
 
 export async function openGroup({ path, signal }) {

@@ -2,8 +2,8 @@
 
 import { loadCapabilities, read, remove, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
-import { Button, Options } from "../../components/basics.js";
-import { JobForm, runWithRollback, TextField } from "../../components/job_form.js";
+import { Button } from "../../components/basics.js";
+import { JobForm, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
@@ -81,13 +81,10 @@ export async function openGroupEditor(page) {
 }
 
 const SourceFields = (state, mounts) => [
-	TextField(
-		state,
-		"accessor",
-		"Members set by",
-		{ tag: "select" },
-		Options([["", "Operators"], ...mounts.map(({ accessor, path }) => [accessor, path])]),
-	),
+	SelectField(state, "accessor", "Members set by", [
+		["", "Operators"],
+		...mounts.map(({ accessor, path }) => [accessor, path]),
+	]),
 	state.accessor &&
 		TextField(state, "externalName", "Group name in the auth method", {
 			required: true,

@@ -1,11 +1,11 @@
 // The list of groups.
 
 import { loadCapabilities } from "../../api.js";
-import { Button } from "../../components/basics.js";
+import { Button, Muted } from "../../components/basics.js";
 import { Empty, Page } from "../../components/page.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
-import { createFilteredTable, Muted } from "./common.js";
+import { createFilteredTable } from "./common.js";
 import { compare, GROUP, listAll } from "./directory.js";
 import { openGroup } from "./group.js";
 import { openGroupEditor } from "./group_editor.js";

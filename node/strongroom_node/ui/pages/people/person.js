@@ -2,7 +2,7 @@
 
 import { list, loadCapabilities, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
-import { Badge, Button } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Reference, References } from "../../components/picker.js";
 import { Value } from "../../components/record.js";
@@ -12,7 +12,7 @@ import { GROUPS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { openPersonMFA } from "../mfa/person.js";
-import { AllOperations, Muted, UnreadableGroups } from "./common.js";
+import { AllOperations, UnreadableGroups } from "./common.js";
 import { ENTITY, findUserPath, formatLogin, formatName, GROUP, readGroups } from "./directory.js";
 import { deletePerson, editPerson, setPassword, toggleDisabled } from "./person_actions.js";
 

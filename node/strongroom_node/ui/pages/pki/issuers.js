@@ -1,7 +1,7 @@
 // The issuers of a mount, as a tree below the CAs that signed them.
 
 import { loadCapabilities, write } from "../../api.js";
-import { Badge, Button, Icon } from "../../components/basics.js";
+import { Badge, Button, Icon, Muted } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
 import { announce } from "../../components/status.js";
@@ -90,10 +90,7 @@ export async function openIssuers({ mount, header, can: canCreate, signal }) {
 	const columns = [
 		{ title: "Issuer", cell: NameCell },
 		{ title: "Type", cell: (issuer) => (namesIssuer(issuer, issuer) ? "Root" : "Intermediate") },
-		{
-			title: "Key",
-			cell: ({ hasKey, keyType }) => (hasKey ? keyType : h("span", { class: "muted" }, "Not in this mount")),
-		},
+		{ title: "Key", cell: ({ hasKey, keyType }) => (hasKey ? keyType : Muted("Not in this mount")) },
 		{ title: "Expires", cell: (issuer) => Expiry(issuer.notAfter) },
 		{ title: "Actions", class: "end", cell: Details },
 	];

@@ -1,10 +1,10 @@
 // The form that creates or imports a CA: the first step of a mount's setup, or a further issuer.
 
 import { refreshMounts } from "../../catalog.js";
-import { Button, Notice, Options } from "../../components/basics.js";
+import { Button, Notice } from "../../components/basics.js";
 import { createDuration } from "../../components/duration.js";
 import { DropZone, download, FileButton } from "../../components/files.js";
-import { JobForm, TextField } from "../../components/job_form.js";
+import { JobForm, SelectField, TextField } from "../../components/job_form.js";
 import { CodeBlock, Failure, Page, Section } from "../../components/page.js";
 import { announce } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
@@ -24,9 +24,6 @@ const HELP = {
 const ACTIONS = { root: "Create CA", intermediate: "Create CA", csr: "Generate CSR", import: "Import" };
 // A root has no use for the URLs of its issuer, and the form has asked about them.
 const MISSING_URLS = /authority information access/i;
-
-const Select = (state, name, label, choices, help) =>
-	TextField(state, name, label, { tag: "select", help }, Options(choices));
 
 function PEMField(state, label, options) {
 	const onfile = (text) => (state.bundle = text);
@@ -54,8 +51,8 @@ function TTLEffect({ maxTTL, tunePath }, plan, { kind, seconds }) {
 }
 
 const Fields = (state, { kinds, keyTypes, options, validity }) => [
-	Select(state, "kind", "Type", kinds, HELP[state.kind]),
-	state.kind === "intermediate" && Select(state, "parent", "Signed by", options.parents),
+	SelectField(state, "kind", "Type", kinds, { help: HELP[state.kind] }),
+	state.kind === "intermediate" && SelectField(state, "parent", "Signed by", options.parents),
 	state.kind === "import"
 		? PEMField(state, "PEM bundle", { class: "masked" })
 		: [
@@ -64,7 +61,7 @@ const Fields = (state, { kinds, keyTypes, options, validity }) => [
 					"div",
 					{ class: "engine-row", key: "key" },
 					state.kind !== "csr" && validity.view(),
-					Select(state, "keyType", "Key type", keyTypes),
+					SelectField(state, "keyType", "Key type", keyTypes),
 				),
 				state.keyType === EXTERNAL_KEY &&
 					TextField(state, "reference", "External key", {

@@ -1,10 +1,10 @@
 // The form that registers a plugin binary, or a new version of one.
 
 import { write } from "../../api.js";
-import { Field, Notice, Options } from "../../components/basics.js";
+import { Notice } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { FileButton } from "../../components/files.js";
-import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
+import { JobForm, PATH_SEGMENT, SelectField, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
@@ -83,16 +83,7 @@ export function registerPlugin(plugins) {
 			// Browsers have SubtleCrypto only over HTTPS and on localhost.
 			crypto.subtle &&
 				FileButton({ isBinary: true, onfile: (_, file) => readBinary(form, file) }, "Fill in from a local copy"),
-			Field(
-				{
-					id: "kind",
-					label: "Type",
-					tag: "select",
-					value: form.kind,
-					onchange: ({ target }) => (form.kind = target.value),
-				},
-				Options(Object.entries(KINDS)),
-			),
+			SelectField(form, "kind", "Type", Object.entries(KINDS)),
 			TextField(form, "name", "Name", PATH_SEGMENT),
 			TextField(form, "command", "File name", { required: true }),
 			TextField(form, "sha256", "SHA-256", { required: true, class: "mono" }),

@@ -1,12 +1,12 @@
 // The editor of a policy. Before it saves a change, it shows the diff and the recent requests that would be denied.
 
-import { runJob } from "../../jobs.js";
 import { catalog, refreshMounts } from "../../catalog.js";
 import { Button, Field, focus, Notice } from "../../components/basics.js";
 import { createCodeEditor } from "../../components/code_editor.js";
 import { confirmAction } from "../../components/dialog.js";
 import { TextDiff } from "../../components/diff.js";
 import { Page, WhyDenied } from "../../components/page.js";
+import { runJob } from "../../jobs.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { createBuilder } from "./builder.js";

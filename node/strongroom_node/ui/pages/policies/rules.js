@@ -1,5 +1,6 @@
 // Find the rules in a policy's text, check them, and write new ones. This module does no I/O.
 
+import { formatRule } from "../../copy_as.js";
 import { tokenize } from "../../highlight.js";
 
 /** @import { Problem } from "../../components/code_editor.js" */
@@ -102,8 +103,7 @@ export function locateErrors(error, text) {
 	});
 }
 
-const formatRule = (path, capabilities) =>
-	`path ${JSON.stringify(path)} {\n  capabilities = [${capabilities.map((name) => `"${name}"`).join(", ")}]\n}\n`;
+const formatBlock = (path, capabilities) => `${formatRule(path, capabilities)}\n`;
 
 /**
  * Write the rules for a path as the CLI takes it. One that ends with a slash includes everything below it. A key/value
@@ -114,10 +114,12 @@ const formatRule = (path, capabilities) =>
 export function buildRules({ path, level, capabilities }, mounts) {
 	const pattern = path.endsWith("/") ? `${path}*` : path;
 	const mount = findRuleMount(path, mounts);
-	if (!isKV(mount)) return formatRule(pattern, capabilities);
+	if (!isKV(mount)) return formatBlock(pattern, capabilities);
 	const select = (names) => names.filter((name) => name !== "list" || pattern.endsWith("*"));
-	if (!isVersioned(mount)) return formatRule(pattern, select(KV_LEVELS[level].plain));
+	if (!isVersioned(mount)) return formatBlock(pattern, select(KV_LEVELS[level].plain));
 	return Object.entries(KV_LEVELS[level].sections)
-		.map(([section, names]) => formatRule(`${mount.path}${section}/${pattern.slice(mount.path.length)}`, select(names)))
+		.map(([section, names]) =>
+			formatBlock(`${mount.path}${section}/${pattern.slice(mount.path.length)}`, select(names)),
+		)
 		.join("\n");
 }

@@ -2,9 +2,9 @@
 
 import { send, write } from "../../api.js";
 import { catalog, findMount } from "../../catalog.js";
-import { Notice, Options } from "../../components/basics.js";
+import { Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
-import { TextField } from "../../components/job_form.js";
+import { SelectField, TextField } from "../../components/job_form.js";
 import { announce } from "../../components/status.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
@@ -69,7 +69,7 @@ export async function deleteDestination({ name, path, secrets }) {
 	];
 	const text = () => [
 		h("p", null, "Its settings and credentials are deleted, and no more changes are sent."),
-		secrets?.length !== 0 && TextField(form, "mode", "Copies of the secrets", { tag: "select" }, Options(choices)),
+		secrets?.length !== 0 && SelectField(form, "mode", "Copies of the secrets", choices),
 		form.mode === "purge" && Notice("warning", "Applications that read these copies will fail."),
 	];
 	// Without a choice, the server rejects the request if a secret was added meanwhile.

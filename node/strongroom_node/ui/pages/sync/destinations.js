@@ -1,7 +1,7 @@
 // The sync destinations, each with the number of its secrets by status.
 
 import { loadCapabilities, PREVIEW } from "../../api.js";
-import { Badge, Button, Icon } from "../../components/basics.js";
+import { Badge, Button, Icon, Muted } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
 import { Table } from "../../components/table.js";
@@ -9,8 +9,6 @@ import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
 import { loadPauseNotice } from "./pause.js";
 import { Counts, DESTINATIONS, formatDestinationPath, listDestinations, listSecrets, STORES } from "./stores.js";
-
-const Muted = (text) => h("span", { class: "muted" }, text);
 
 function chooseStore(types) {
 	const Card = (type) =>

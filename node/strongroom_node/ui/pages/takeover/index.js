@@ -1,7 +1,7 @@
 // The report of the takeover that created this cluster, and the end of its hold.
 
 import { loadCapabilities, read, write } from "../../api.js";
-import { Badge, Button } from "../../components/basics.js";
+import { Badge, Button, Muted } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { downloadCSV } from "../../components/files.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
@@ -65,8 +65,7 @@ function Findings(title, entries, name, empty) {
 	const groups = [...Map.groupBy(entries, ({ reason }) => reason)];
 	const onclick = () =>
 		downloadCSV(`takeover-${name}.csv`, [["Path", "Reason"], ...entries.map(({ path, reason }) => [path, reason])]);
-	const More = (count) =>
-		count > 0 && h("span", { class: "muted" }, `and ${count.toLocaleString("en")} more in the CSV file`);
+	const More = (count) => count > 0 && Muted(`and ${count.toLocaleString("en")} more in the CSV file`);
 	const Group = ([reason, members]) =>
 		h(
 			"li",

@@ -1,6 +1,7 @@
 // The key/value secrets that were neither read nor written for some days.
 
 import { send } from "../../api.js";
+import { Muted } from "../../components/basics.js";
 import { Empty, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
 import { Table } from "../../components/table.js";
@@ -10,7 +11,7 @@ import { buildRequest, Report, ROWS_MAX, selectChoice } from "./frame.js";
 
 const CHOICES = ["30", "90", "180", "365"].map((days) => [days, `Unused for ${days} days`]);
 
-const OptionalTime = (time, fallback) => (time ? Time(time) : h("span", { class: "muted" }, fallback));
+const OptionalTime = (time, fallback) => (time ? Time(time) : Muted(fallback));
 
 const COLUMNS = [
 	{ title: "Secret", sortBy: (row) => row.path, cell: ({ path }) => h("a", { class: "mono", href: link(path) }, path) },

@@ -1,10 +1,9 @@
 // The forms of a webhook. Each resolves to `{name, secret}` after a change; only a new secret is ever returned.
 
 import { write } from "../../api.js";
-import { Field, Options } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { createDuration } from "../../components/duration.js";
-import { JobForm, TextField, PATH_SEGMENT } from "../../components/job_form.js";
+import { JobForm, PATH_SEGMENT, SelectField, TextField } from "../../components/job_form.js";
 import { h } from "../../render.js";
 
 export const WEBHOOKS = "sys/events/webhooks/";
@@ -40,8 +39,7 @@ export function editWebhook(webhook, others = []) {
 	return openDialog(webhook ? `Edit the webhook ${webhook.name}` : "Add a webhook", (close) =>
 		JobForm(
 			{ state: form, action: "Save webhook", submit: () => submit(close) },
-			!webhook &&
-				TextField(form, "name", "Name", PATH_SEGMENT),
+			!webhook && TextField(form, "name", "Name", PATH_SEGMENT),
 			TextField(form, "url", "URL", {
 				type: "password",
 				required: !webhook,
@@ -53,16 +51,7 @@ export function editWebhook(webhook, others = []) {
 				placeholder: "control-group/*, kv-v2/*",
 				help: "Event types; * matches any characters. The receiver gets names, never values, whatever the policies say.",
 			}),
-			Field(
-				{
-					id: "format",
-					label: "Format",
-					tag: "select",
-					value: form.format,
-					onchange: ({ target }) => (form.format = target.value),
-				},
-				Options(Object.entries(FORMATS)),
-			),
+			SelectField(form, "format", "Format", Object.entries(FORMATS)),
 			h(
 				"details",
 				null,
