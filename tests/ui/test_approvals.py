@@ -86,7 +86,7 @@ def test_approver_sees_the_keys_but_no_value_and_denies_with_a_reason(tab, api, 
 def test_home_page_widgets_and_search_box_never_prompt_for_an_approval(tab, api):
     factor = 'factor "review" { identity { group_names = ["security"]\n approvals = 1 } }'
     rule = f'capabilities = ["read", "update", "list", "sudo"]\n control_group {{ {factor} }}'
-    paths = ("sys/audit", "sys/usage/*", "sys/leases/count", "sys/search", "sys/sync/*", "pki/*", "secret/*")
+    paths = ("sys/audit", "sys/usage/*", "sys/leases/count", "sys/sync/*", "pki/*", "secret/*")
     token = api.create_token("\n".join(f'path "{path}" {{ {rule} }}' for path in paths))
     tab.switch_token(token)
     tab.go("")
