@@ -239,6 +239,20 @@ async def test_child_namespace_cannot_verify_or_list_the_enrollments_of_its_pare
             await node.request(operation, f"team/{TOTP}/{path}", auth.client_token, method_id=method_id, **fields)
 
 
+async def test_status_omits_external_services_and_enrollments_are_listed_in_pages(node, mfa):
+    method, authenticator = mfa
+    auth = await log_in_for_self_service(node, method, authenticator)
+    duo = {"secret_key": "s", "integration_key": "i", "api_hostname": "duo.invalid"}
+    await node.request("update", "identity/mfa/method/duo", **duo)
+    status = await node.request("read", f"{TOTP}/status", auth.client_token)
+    assert [entry["id"] for entry in status.data["methods"]] == [method]
+    bob = (await node.request("update", "identity/entity", name="bob")).data["id"]
+    await node.request("update", f"{TOTP}/admin-generate", method_id=method, entity_id=bob)
+    first, second = sorted([auth.entity_id, bob])
+    for page, entity_id in [({"limit": 1}, first), ({"after": first}, second)]:
+        assert (await node.request("list", f"{TOTP}/{method}/entities/", **page)).data == {"keys": [entity_id]}
+
+
 async def test_enrollments_are_reported_by_method_and_for_the_caller(node, mfa):
     method, authenticator = mfa
     unused = (await node.request("update", TOTP, issuer="i")).data["method_id"]

@@ -43,6 +43,13 @@ async def test_size_is_stored_only_once_no_older_node_can_change_members(identit
     assert identity.view.get(keys.GROUP_SIZE + group.id) == b"3"
 
 
+async def test_stored_size_is_updated_while_the_readable_format_is_unknown(identity, store, group, monkeypatch):
+    await change(identity, group.id, (groups.add_member, ANN))
+    monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
+    await change(identity, group.id, (groups.add_member, BOB))
+    assert groups.count_members(identity.view, group.id) == 2
+
+
 async def test_deleted_group_leaves_no_size(identity, group):
     await change(identity, group.id, (groups.add_member, ANN))
     with identity.view.transaction() as tx:

@@ -55,6 +55,16 @@ def test_window_never_allows_more_than_the_rate(gaps, rate):
         used += allowed
 
 
+@pytest.mark.parametrize("names", ["ab", "ba"])
+def test_first_name_of_two_rules_for_one_path_applies_until_it_is_removed(names):
+    rules = {name: RateLimit(name=name, rate=1.0, path="secret/a*") for name in names}
+    limits = RateLimits(rules.values())
+    for name in "ab":
+        assert limits.find_most_specific("secret/app") == rules[name]
+        limits.remove(rules[name])
+    assert limits.find_most_specific("secret/app") is None
+
+
 def test_quota_with_the_longest_matching_path_applies():
     rules = [
         RateLimit(name="all", rate=1),

@@ -30,6 +30,14 @@ async def test_exempt_path_is_a_prefix_only_if_it_ends_in_a_slash_or_a_glob(sett
         assert isinstance(await node.expect_error("read", "cubbyhole/ab", address="10.0.0.2"), NotFound)
 
 
+async def test_rewritten_rule_resets_its_counts_each_time():
+    async with running_node() as node:
+        for _ in range(3):  # only the first write causes a scan of all rules
+            await node.request("update", "sys/quotas/rate-limit/q", rate=1, interval="1h", path="cubbyhole/")
+            errors = [type(await node.expect_error("read", "cubbyhole/a")) for _ in range(2)]
+            assert errors == [NotFound, TooManyRequests]
+
+
 def create_rule(name):
     return RateLimit(name=name, rate=1.0, path=f"secret/{name}")
 

@@ -206,8 +206,8 @@ async def test_large_group_is_written_in_batches_and_detects_concurrent_updates(
     group_id = await create(identity, "group", name="all", member_entity_ids=entity_ids)
     assert (await identity.body("read", f"group/id/{group_id}"))["member_entity_ids"] == sorted(entity_ids)
     assert (await identity.body("list", "group/id"))["key_info"][group_id]["num_member_entities"] == 10
-    with pytest.raises(BadRequest, match="invalid entity ID"):
-        await identity.request("update", "group/name/all", {"member_entity_ids": [*entity_ids[:8], UNKNOWN_ID]})
+    with pytest.raises(BadRequest, match="invalid entity ID"):  # the six removals would fill the first two batches
+        await identity.request("update", "group/name/all", {"member_entity_ids": [*entity_ids[:4], UNKNOWN_ID]})
     assert (await identity.body("read", f"group/id/{group_id}"))["member_entity_ids"] == sorted(entity_ids)
 
     async def write_concurrently():

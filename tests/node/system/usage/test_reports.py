@@ -60,6 +60,16 @@ async def test_request_series_is_exact_for_its_whole_period_while_counters_are_m
         await report(node, "requests", interval=interval, since=step * points + 1)
 
 
+async def test_request_series_counts_requests_from_a_clock_that_is_ahead_in_the_latest_point(node):
+    await pass_time(node, 0)
+    node.time += MINUTE
+    await send(node, "read", "secret/data/db", await log_in(node, "web"))
+    await pass_time(node, 0)
+    node.time -= MINUTE
+    latest = (await report(node, "requests", interval="minute")).data["series"][-1]
+    assert (latest["logins"], latest["denied"]) == (1, 1)
+
+
 async def test_growth_report_compares_with_the_stored_usage_census_and_names_the_main_owner(node):
     await log_in(node, "web")
     await write_secrets(node, "a")
