@@ -41,8 +41,6 @@ def find_obstacle(project: Path, version: str) -> str:
 
 def declare_release(version: str) -> None:
     """Record the data of the current commit, and write the version and its source hash to `build_version.py`."""
-    if run("git", "status", "--porcelain"):
-        raise SystemExit("a release is built from a commit: commit or discard your changes first")
     if obstacle := find_obstacle(PROJECT, version):
         raise SystemExit(obstacle)
     print(run(sys.executable, "tests/vectors/make_release.py", version, "HEAD"), end="")
@@ -73,6 +71,8 @@ def main() -> None:
     parser.add_argument("--uv", required=True, help="the uv program")
     parser.add_argument("version", nargs="?", help="the version of a new release")
     options = parser.parse_args()
+    if run("git", "status", "--porcelain"):
+        raise SystemExit("a release is built from a commit: commit or discard your changes first")
     if options.version:
         declare_release(options.version)
     elif build_version.VERSION != build_version.RELEASE:

@@ -27,7 +27,7 @@ def compute_version(project: Path) -> str:
     if not head:
         return f"{RELEASE}.post0+src{source_hash[:8]}"
     seconds, commit = head.split()[-2:]
-    is_modified = _run_git(project, "status", "--porcelain", "--", *SOURCE_DIRECTORIES)
+    is_modified = _run_git(project, "status", "--porcelain", "--", "pyproject.toml", *SOURCE_DIRECTORIES)
     local = f"src{source_hash[:8]}" if is_modified else f"g{commit}"
     return f"{RELEASE}.post{datetime.fromtimestamp(int(seconds), UTC):%Y%m%d%H%M%S}+{local}"
 
@@ -43,10 +43,10 @@ def _run_git(project: Path, *arguments: str) -> str:
 
 
 def hash_source(project: Path) -> str:
-    """Return the SHA-256 hash of the names and contents of the packages' files."""
+    """Return the SHA-256 hash of the names and contents of the packages' files, and of their requirements."""
     digest = hashlib.sha256()
-    for directory in SOURCE_DIRECTORIES:
-        for path in sorted((project / directory).glob("strongroom_*/**/*")):
+    for pattern in ("pyproject.toml", *(f"{directory}/strongroom_*/**/*" for directory in SOURCE_DIRECTORIES)):
+        for path in sorted(project.glob(pattern)):
             if path.is_file() and path.suffix != ".pyc":
                 digest.update(path.relative_to(project).as_posix().encode() + b"\0" + path.read_bytes() + b"\0")
     return digest.hexdigest()

@@ -46,6 +46,12 @@ def test_only_the_source_of_the_release_has_its_version(tmp_path, source, monkey
     assert Version(compute_version(tmp_path)) > Version(RELEASE)
 
 
+def test_changed_requirements_change_the_version(tmp_path, source):
+    first = compute_version(tmp_path)
+    (tmp_path / "pyproject.toml").write_text("dependencies = []")
+    assert compute_version(tmp_path) != first
+
+
 def test_modified_source_has_its_own_version(tmp_path, source):
     commit(tmp_path, "2027-01-02T03:04:05Z")
     versions = {compute_version(tmp_path)}
