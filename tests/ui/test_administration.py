@@ -99,6 +99,10 @@ def test_a_denial_is_found_in_usage_and_audit_and_its_hostile_path_stays_text(ad
         expect(find_row(admin, path)).to_contain_text("Denied")
         assert [(row["path"], row["result"]) for row in export_csv(admin)] == [(f"'{path}", "Denied")]
         admin.check_accessibility()
+        admin.click("Explain")
+        admin.expect_title("Explain access")
+        expect(page.locator("main .notice.danger")).to_be_visible()
+        admin.go("sys/audit-find")
         admin.click("Devices")
         confirm(admin, "Disable", "file")
         admin.expect_text("No audit device is enabled")

@@ -46,14 +46,24 @@ def test_a_policy_author_previews_saves_and_undoes_the_rule_for_another_token(ta
     assert user.send("GET", "secret/data/team/db")[0] == 403
 
 
-def test_an_entity_is_suggested_by_its_username(tab, api):
+def test_a_person_is_found_by_username_and_explained_with_the_policies_of_their_login(tab, api):
     name = unique("bob")
-    api.write(f"auth/userpass/users/{name}", password="pw")
+    api.write(f"sys/policies/acl/{name}", policy='path "secret/data/team/db" { capabilities = ["read"] }')
+    api.write(f"auth/userpass/users/{name}", password="pw", token_policies=[name])
     entity = api.write(f"auth/userpass/login/{name}", password="pw")["auth"]["entity_id"]
-    tab.go("sys/explain")
+    tab.go("sys/explain?path=secret/data/team/db")
     tab.page.get_by_label("Caller").select_option("entity_id")
-    expect(tab.page.get_by_label("Entity ID")).to_have_attribute("list", "aliases")
-    expect(tab.page.locator("#aliases option", has_text=name)).to_have_js_property("value", entity)
+    tab.fill("Name", name)
+    tab.page.get_by_role("option", name=name).click()
+    tab.click("Explain")
+    tab.expect_text(f'Allowed by policy "{name}"')
+    assert f"-entity-id={entity} -policy=default -policy={name}" in copy_as(tab)[0]
+
+    tab.go(f"identity/entity/id/{entity}")
+    tab.click("Check a request")
+    tab.fill("API path", "secret/data/team/other")
+    tab.click("Explain")
+    expect(tab.page.get_by_label("Add it to")).to_have_value(name)
 
 
 def test_secret_can_be_searched_filtered_and_opened_by_keyboard(tab, api):

@@ -1,44 +1,50 @@
 // Why a request is denied: the deciding rules, a rule that allows it, and a preview of a policy with that rule.
 
-import { list, loadCapabilities, read, write } from "../api.js";
+import { loadCapabilities, read, write } from "../api.js";
 import { Badge, Button, Field, Notice, Options } from "../components/basics.js";
 import { confirmAction } from "../components/dialog.js";
 import { TextDiff } from "../components/diff.js";
 import { CodeBlock, Empty, Failure, Page, Section } from "../components/page.js";
+import { createPicker } from "../components/picker.js";
 import { reportErrors } from "../components/status.js";
 import { Table } from "../components/table.js";
+import { POLICIES as POLICY_NAMES } from "../references.js";
 import { h } from "../render.js";
 import { link } from "../router.js";
 import { offerRevert, requireUnchanged } from "../undo.js";
+import { PEOPLE, readLoginPolicies } from "./people/directory.js";
 
 const PATH = "sys/explain";
-const ALIASES = "identity/entity-alias/id/";
-const ALIASES_MAX = 1000;
 const POLICIES = "sys/policies/acl/";
 const OPERATIONS = ["read", "list", "scan", "write", "create", "update", "patch", "delete"];
 // By API field: the choice, the label of its value, and the CLI's flag.
 const SUBJECTS = {
 	"": ["My token"],
+	entity_id: ["A person or application", "Name", "entity-id"],
 	policies: ["A token with these policies", "Policies, separated by commas", "policy"],
 	accessor: ["A token by its accessor", "Accessor", "accessor"],
 	token: ["Another token", "Token", "token-file"],
-	entity_id: ["An entity", "Entity ID", "entity-id"],
 };
 
-function buildBody({ path, operation, subject, value }) {
-	return {
-		path: path.trim().replace(/^\/?(v1\/)?/, ""),
-		operation,
-		...(subject && { [subject]: subject === "policies" ? value.split(/[\s,]+/).filter(Boolean) : value.trim() }),
-	};
+const splitNames = (text) => text.split(/[\s,]+/).filter(Boolean);
+
+function buildCaller({ subject, value, entity, loginPolicies }) {
+	if (subject === "entity_id") return { entity_id: entity.values[0] ?? "", policies: loginPolicies.values };
+	return subject ? { [subject]: subject === "policies" ? splitNames(value) : value.trim() } : {};
 }
+
+const buildBody = (state) => ({
+	path: state.path.trim().replace(/^\/?(v1\/)?/, ""),
+	operation: state.operation,
+	...buildCaller(state),
+});
 
 function buildRequest(state) {
 	const { subject } = state;
 	const body = buildBody(state);
-	const flags = subject
-		? [subject === "token" ? "-" : body[subject]].flat().map((value) => `-${SUBJECTS[subject][2]}=${value}`)
-		: [];
+	const flags = Object.entries(buildCaller(state)).flatMap(([field, values]) =>
+		[field === "token" ? "-" : values].flat().map((value) => `-${SUBJECTS[field][2]}=${value}`),
+	);
 	return {
 		label: "Explain",
 		method: "POST",
@@ -51,6 +57,7 @@ function buildRequest(state) {
 }
 
 async function explain(state) {
+	await state.loginPoliciesLoaded;
 	const body = (state.body = buildBody(state));
 	const outcome = { result: null, error: null };
 	history.replaceState(null, "", link(PATH, { path: body.path, operation: body.operation }));
@@ -174,16 +181,37 @@ function Result(state) {
 	];
 }
 
+// An entity lacks the policies that a login adds to its token. Without them, an allowed request is explained as denied.
+function createEntityPickers(state, query) {
+	async function loadLoginPolicies([id]) {
+		const policies = id ? await readLoginPolicies(id) : [];
+		if (id === state.entity.values[0]) state.loginPolicies.values = policies;
+	}
+	state.entity = createPicker({
+		id: "entity",
+		label: SUBJECTS.entity_id[1],
+		source: PEOPLE,
+		values: query.entity ? [query.entity] : [],
+		isMultiple: false,
+		required: true,
+		onchange: (ids) => (state.loginPoliciesLoaded = reportErrors(loadLoginPolicies)(ids)),
+	});
+	state.loginPolicies = createPicker({
+		id: "login-policies",
+		label: "Policies from their login",
+		source: POLICY_NAMES,
+		values: splitNames(query.policies ?? ""),
+		help: "Their own and their groups' policies always count. Those of a password login are filled in, if you may read the user. For other auth methods, add those of the role.",
+	});
+	return query.entity && !query.policies && loadLoginPolicies([query.entity]);
+}
+
 function Form(state, can) {
 	const bind = (id, label, props, ...options) =>
 		Field({ id, label, value: state[id], oninput: (event) => (state[id] = event.target.value), ...props }, options);
-	async function oninput({ target: { value: subject } }) {
-		// Clear the value, which would otherwise show a token as text.
-		Object.assign(state, { subject, value: "" });
-		if (subject === "entity_id" && can(ALIASES, "list"))
-			state.aliases = (await list(ALIASES, { limit: ALIASES_MAX })).key_info;
-	}
-	const aliases = state.subject === "entity_id" && state.aliases;
+	// Clear the value, which would otherwise show a token as text.
+	const oninput = (event) => Object.assign(state, { subject: event.target.value, value: "" });
+	const isEntity = state.subject === "entity_id";
 	return h(
 		"form",
 		{ class: "full", onsubmit: () => explain(state) },
@@ -200,23 +228,18 @@ function Form(state, can) {
 				bind(
 					"subject",
 					"Caller",
-					{ tag: "select", oninput: reportErrors(oninput) },
+					{ tag: "select", oninput },
 					Options(Object.entries(SUBJECTS).map(([name, [text]]) => [name, text])),
 				),
-				state.subject &&
-					bind("value", SUBJECTS[state.subject][1], {
-						required: true,
-						type: state.subject === "token" ? "password" : "text",
-						list: aliases && "aliases",
-						placeholder: aliases && "Type a username to find it",
-					}),
+				isEntity
+					? state.entity.view()
+					: state.subject &&
+							bind("value", SUBJECTS[state.subject][1], {
+								required: true,
+								type: state.subject === "token" ? "password" : "text",
+							}),
 			),
-		aliases &&
-			h(
-				"datalist",
-				{ id: "aliases" },
-				Options(Object.values(aliases).map((alias) => [alias.canonical_id, `${alias.name} (${alias.mount_path})`])),
-			),
+		isEntity && state.loginPolicies.view(),
 		state.error?.status === 400 && Notice("danger", state.error.message),
 		h("div", null, Button({ kind: "primary", type: "submit" }, "Explain")),
 	);
@@ -224,9 +247,10 @@ function Form(state, can) {
 
 export default async function openDenied({ query, signal }) {
 	const operation = OPERATIONS.includes(query.operation) ? query.operation : "read";
-	const subject = query.policies ? "policies" : "";
+	const subject = query.entity ? "entity_id" : query.policies ? "policies" : "";
 	const state = { signal, path: query.path ?? "", operation, subject, value: query.policies ?? "" };
-	const [can] = await Promise.all([loadCapabilities([PATH, ALIASES]), state.path && explain(state)]);
+	await createEntityPickers(state, query);
+	const [can] = await Promise.all([loadCapabilities([PATH]), state.path && explain(state)]);
 	const Outcome = () =>
 		state.result
 			? Result(state)

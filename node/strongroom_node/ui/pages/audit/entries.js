@@ -1,16 +1,18 @@
 // Audit entries: filtering, the table and the CSV file.
 
 import { write } from "../../api.js";
-import { Badge } from "../../components/basics.js";
+import { Badge, Button } from "../../components/basics.js";
 import { downloadCSV } from "../../components/files.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { formatTime, pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { link } from "../../router.js";
 
 /** @typedef {{path: string, from?: string, caller: string, result: string}} Search */
 
 export const FIND = "sys/audit-find";
+export const EXPLAIN = "sys/explain";
 export const RESULTS = { Allowed: "", Denied: "danger", Failed: "warning" };
 const STEP_ENTRIES_MAX = 1000; // the server's limit for each node
 const EXPORT_ENTRIES_MAX = 50_000; // about 10 MB
@@ -98,6 +100,17 @@ const COLUMNS = [
 	{ title: "Result", class: "audit-result", cell: (row) => Badge(RESULTS[row.result], row.result) },
 ];
 
-/** @param {any[]} entries */
-export const Entries = (entries) =>
-	Table({ label: "Requests", columns: COLUMNS, rows: mergeSteps(entries), key: (row) => row.request_id });
+// An entry does not name the namespace of its policies, so only those of the root namespace can be explained.
+function Explain({ result, namespace, path, operation, policies, entity_id: entity }) {
+	const href = link(EXPLAIN, { path, operation, entity, policies: policies.join(",") });
+	return result === "Denied" && !namespace && policies.length > 0 && Button({ kind: "quiet", href }, "Explain");
+}
+
+/** @type {(entries: any[], can: Function) => unknown} */
+export const Entries = (entries, can) =>
+	Table({
+		label: "Requests",
+		columns: [...COLUMNS, can(EXPLAIN, "update", "sudo") && { title: "Actions", class: "end", cell: Explain }],
+		rows: mergeSteps(entries),
+		key: (row) => row.request_id,
+	});

@@ -3,11 +3,11 @@
 import { loadCapabilities } from "../../api.js";
 import { link } from "../../router.js";
 import { DEVICES, openDevices } from "./devices.js";
-import { FIND } from "./entries.js";
+import { EXPLAIN, FIND } from "./entries.js";
 import { openSearch } from "./search.js";
 
 export default async function openAudit(page) {
-	const can = await loadCapabilities([FIND, DEVICES]);
+	const can = await loadCapabilities([FIND, DEVICES, EXPLAIN]);
 	const Tab = (text, path) => ({ text, href: link(path), isCurrent: page.path === path });
 	const tabs = [
 		can(FIND, "update", "sudo") && Tab("Requests", FIND),

@@ -98,7 +98,10 @@ export async function openSearch({ query, signal }, header, can) {
 			Filters(state),
 			progress.warnings.map((warning) => Notice("warning", warning)),
 			scan
-				? scan.view(Entries, () => Empty({ icon: "search", title: "No matching requests in this period" }))
+				? scan.view(
+						(entries) => Entries(entries, can),
+						() => Empty({ icon: "search", title: "No matching requests in this period" }),
+					)
 				: Empty({ icon: "eye", title: "Who accessed a secret?", text }),
 			h("div", { class: "stack tight" }, Coverage(progress.nodes)),
 		);

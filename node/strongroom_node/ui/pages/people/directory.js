@@ -55,6 +55,16 @@ export function formatName(entity) {
 export const findUserPath = ({ mount_type: type, mount_path: mount, name }) =>
 	type === "userpass" && mount && !name.includes("/") ? `${mount}users/${name.toLowerCase()}` : null;
 
+/** Return the policies that an entity's next login adds to its token, as far as its first readable user shows them. */
+export async function readLoginPolicies(id) {
+	const entity = (await loadCapabilities([ENTITY + id]))(ENTITY + id, "read") ? await read(ENTITY + id) : null;
+	const paths = entity?.aliases.map(findUserPath).filter(Boolean) ?? [];
+	const can = await loadCapabilities(paths);
+	const path = paths.find((user) => can(user, "read"));
+	const user = path ? await read(path) : null;
+	return [...new Set([...(user?.token_no_default_policy ? [] : ["default"]), ...(user?.token_policies ?? [])])];
+}
+
 // The list of entities omits the metadata of aliases, which has the names of roles and service accounts.
 async function addAliasMetadata(aliases, signal) {
 	if (!aliases.length || !(await loadCapabilities([ALIASES]))(ALIASES, "list")) return;
