@@ -69,6 +69,7 @@ def test_ciphertext_is_rewrapped_after_a_rotation_and_decrypted(tab, api):
     assert ciphertext.startswith("vault:v2:")
     plaintext = api.write(f"{mount}/decrypt/a", ciphertext=ciphertext)["data"]["plaintext"]
     assert base64.b64decode(plaintext).decode() == HOSTILE
+    api.write(f"{mount}/keys/a/config", min_decryption_version=2)  # only the rewrapped ciphertext decrypts
     result = run(tab, "Decrypt")
     assert "Grüße" not in tab.page.content()
     tab.click("Reveal plaintext")

@@ -44,7 +44,7 @@ export const OPERATIONS = [
 		needs: "supports_decryption",
 		inputs: ["ciphertext"],
 		buildBody: readCiphertext,
-		outputs: [["ciphertext", "New ciphertext"]],
+		outputs: [["ciphertext", "New ciphertext", "ciphertext"]],
 	},
 	{
 		title: "Data key",
