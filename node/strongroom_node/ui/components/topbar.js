@@ -2,7 +2,7 @@
 
 import { getToken } from "../api.js";
 import { catalog } from "../catalog.js";
-import { formatSpan } from "../format.js";
+import { formatRelative, formatSpan } from "../format.js";
 import { h } from "../render.js";
 import { currentNamespace, link, navigate } from "../router.js";
 import { logOut, renew, session } from "../session.js";
@@ -11,7 +11,7 @@ import { Button, Field, Options } from "./basics.js";
 import { openDialog } from "./dialog.js";
 import { Time } from "./page.js";
 import { SearchBox } from "./search_box.js";
-import { copyText, reportErrors } from "./status.js";
+import { announce, copyText, reportErrors } from "./status.js";
 import { Properties } from "./table.js";
 
 const EXPIRY_WARNING_SECONDS = 300;
@@ -65,6 +65,12 @@ export function TopBar({ isMenuOpen, toggleMenu, widgets }) {
 	);
 }
 
+/** Renew the caller's token, and report its new expiry. */
+export async function renewToken() {
+	await renew();
+	announce(`Your token expires ${formatRelative(session.expiresAt)}.`);
+}
+
 function openAccount() {
 	const { display_name: name, policies, identity_policies: inherited, path, accessor, renewable } = session.token;
 	openDialog("Your token", (close) =>
@@ -94,7 +100,7 @@ function openAccount() {
 				{ class: "actions" },
 				Button({ icon: "user", href: link("auth/token/lookup-self"), onclick: () => close() }, "Password and MFA"),
 				Button({ icon: "copy", onclick: () => copyText(getToken(), "your token").then(close) }, "Copy token"),
-				renewable && Button({ icon: "clock", onclick: reportErrors(renew) }, "Renew"),
+				renewable && Button({ icon: "clock", onclick: reportErrors(() => renewToken().finally(close)) }, "Renew"),
 			),
 		),
 	);

@@ -5,14 +5,14 @@ import { Badge, Button, Muted } from "../../components/basics.js";
 import { CodeBlock, Page, Placeholder, Section } from "../../components/page.js";
 import { References } from "../../components/picker.js";
 import { Moment } from "../../components/record.js";
-import { announce, reportErrors } from "../../components/status.js";
+import { reportErrors } from "../../components/status.js";
 import { Properties, Table } from "../../components/table.js";
+import { renewToken } from "../../components/topbar.js";
 import { formatRule } from "../../copy_as.js";
-import { formatRelative } from "../../format.js";
 import { POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { currentNamespace, navigate } from "../../router.js";
-import { renew, session } from "../../session.js";
+import { session } from "../../session.js";
 import { formatMethod, TOTP } from "../mfa/coverage.js";
 import { enroll } from "../mfa/enroll.js";
 import { ENTITY, findUserPath, formatName } from "../people/directory.js";
@@ -50,11 +50,6 @@ export default async function openAccount({ path }) {
 			mfa && Section({ title: "MFA" }, mfa()),
 			!token.entity_id && Muted("This token belongs to no person, so it has no password and no MFA device."),
 		);
-}
-
-async function renewToken() {
-	await renew();
-	announce(`Your token expires ${formatRelative(session.expiresAt)}.`);
 }
 
 const MissingRule = (what, rule) => [
