@@ -7,6 +7,7 @@ import { CodeBlock, Section, Time } from "../../components/page.js";
 import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
 import { Properties } from "../../components/table.js";
+import { formatCLI } from "../../copy_as.js";
 import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { formatAgentConfig } from "./agent_config.js";
@@ -38,10 +39,25 @@ export function createDelivery(page) {
 			role,
 			secret,
 		});
-		files = { roleID, token: wrapped.token, expiresAt: Date.now() + wrapped.ttl * 1000, config };
+		files = {
+			roleID,
+			token: wrapped.token,
+			expiresAt: Date.now() + wrapped.ttl * 1000,
+			config,
+			login: formatLogin(mountPath),
+		};
 		once.hold("wrapped secret ID", wrapped.token);
 	}
 	return { generate, view: () => files && [once.view(), Files(files)] };
+}
+
+// The wrapping token works once, so the secret ID goes to a file that only its owner can read.
+function formatLogin(mountPath) {
+	const format = (...cli) => formatCLI({ cli }, currentNamespace());
+	return [
+		`(umask 077; VAULT_TOKEN="$(cat secret-id)" ${format("unwrap", "-field", "secret_id")} > unwrapped-id)`,
+		format("write", `${mountPath}login`, "role_id=@role-id", "secret_id=@unwrapped-id"),
+	].join("\n");
 }
 
 const Download = (name, text) =>
@@ -51,7 +67,7 @@ const File = (name, what, text) => [
 	h("div", { class: "value" }, SecretValue(what, text), Download(name, text)),
 ];
 
-const Files = ({ roleID, token, expiresAt, config }) => [
+const Files = ({ roleID, token, expiresAt, config, login }) => [
 	Section(
 		{ title: "1. Put the credentials on the application's host" },
 		Properties([File("role-id", "role ID", roleID), File("secret-id", "wrapped secret ID", token)]),
@@ -68,4 +84,9 @@ const Files = ({ roleID, token, expiresAt, config }) => [
 		CodeBlock(config, "the configuration"),
 	),
 	Section({ title: "3. Start the agent there" }, CodeBlock("strongroom agent -config=agent.hcl", "the command")),
+	Section(
+		{ title: "Or log in without the agent" },
+		h("p", { class: "muted" }, "A login rejects the wrapped secret ID. Unwrap it first:"),
+		CodeBlock(login, "the login commands"),
+	),
 ];
