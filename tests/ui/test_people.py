@@ -102,6 +102,46 @@ def test_connected_application_starts_an_agent_that_reads_only_its_secret(tab, a
     tab.expect_title(f"{name} (approle)")
 
 
+def test_application_logs_in_without_the_agent_with_the_commands_on_the_page(tab, api, tmp_path):
+    name = unique("app")
+    api.write(f"auth/approle/role/{name}", token_policies=[name])
+    tab.go(f"auth/approle/role/{name}")
+    tab.click("New secret ID")
+    for file in ("role-id", "secret-id"):
+        with tab.page.expect_download() as download:
+            tab.click(f"Download {file}")
+        download.value.save_as(tmp_path / file)
+    commands = tab.page.locator("main pre", has_text="unwrap").inner_text()
+    output = run_command(api, tmp_path, f"cd {shlex.quote(str(tmp_path))}; unset VAULT_TOKEN VAULT_FORMAT\n{commands}")
+    assert name in output
+    assert (tmp_path / "unwrapped-id").stat().st_mode & 0o777 == 0o600
+
+
+def test_revoking_the_tokens_of_a_person_covers_later_logins_and_spares_other_people(tab, api):
+    name = unique("leaver")
+    entity, first_token = create_person(api, name, 'path "a" { capabilities = ["read"] }')
+    _, other_token = create_person(api, unique("colleague"), 'path "a" { capabilities = ["read"] }')
+    tab.go(f"identity/entity/id/{entity}")
+    tab.click("Revoke all")
+    accessor = api.read("sys/auth/userpass")["accessor"]
+    api.write(f"auth/userpass/users/{name}", password="pw")
+    api.write("identity/entity-alias", name=name, canonical_id=entity, mount_accessor=accessor)
+    later_token = api.write(f"auth/userpass/login/{name}", password="pw")["auth"]["client_token"]
+    tab.page.get_by_label("to confirm").fill("revoke")
+    tab.click("Revoke all")
+    tab.expect_status("Revoking 2 tokens")
+    tokens = (first_token, later_token, other_token)
+    assert [API(api.address, token).send("GET", "auth/token/lookup-self")[0] for token in tokens] == [403, 403, 200]
+
+
+def test_renewal_in_the_account_dialog_reports_the_new_expiry(tab, api):
+    tab.switch_token(api.write("auth/token/create", policies=["default"], ttl="3h")["auth"]["client_token"])
+    tab.page.locator(".topbar .account").click()
+    tab.click("Renew")
+    tab.expect_status("Your token expires in 3 hours")
+    expect(tab.page.get_by_role("dialog")).to_have_count(0)
+
+
 def test_person_and_group_are_edited_and_deleted_after_their_effect_is_shown(tab, api):
     name, group, dialog = unique("person"), unique("group"), tab.page.get_by_role("dialog")
     api.write(f"auth/userpass/users/{name}", password="pw")

@@ -13,6 +13,7 @@ import { link, navigate } from "../router.js";
 
 const BASE = "sys/leases/owners/";
 const REVOKE = "sys/leases/revoke";
+export const REVOKE_OWNER = "sys/leases/revoke-owner/";
 const ROWS_MAX = 200;
 const COUNTS = {
 	tokens: "Tokens",
@@ -84,40 +85,40 @@ async function openOwners({ signal }) {
 		);
 }
 
-async function confirmRevokeAll(id, path, can) {
-	const totals = { tokens: 0, secrets: 0, hidden: 0, next: "" };
-	async function run() {
+/**
+ * Revoke all leases of some owners, and report the totals.
+ * @param {string[]} ids
+ */
+export async function revokeOwners(ids) {
+	const totals = { tokens: 0, secrets: 0, hidden: 0 };
+	for (const id of ids) {
+		let after = "";
 		do {
-			const { data } = await write(path, { after: totals.next });
-			for (const name of ["tokens", "secrets", "hidden"]) totals[name] += data[name] ?? 0;
-			totals.next = data.next;
-		} while (totals.next);
+			const { data } = await write(REVOKE_OWNER + id, { after });
+			for (const name of Object.keys(totals)) totals[name] += data[name] ?? 0;
+			after = data.next;
+		} while (after);
 	}
-	const text =
-		"This revokes all its tokens, their child tokens and its secrets. The application can still log in again.";
+	const text = `Revoking ${pluralize(totals.tokens, "token")} and ${pluralize(totals.secrets, "secret")}.`;
+	const skipped = `A deny rule in your policies protects ${pluralize(totals.hidden, "other lease")}.`;
+	if (totals.hidden) announce(`${text} ${skipped}`, "warning");
+	else announce(text);
+}
+
+async function confirmRevokeAll(id, can) {
 	const name = names.get(id) ?? id;
-	if (
-		!(await confirmAction({
-			title: `Revoke the leases of ${name}?`,
-			text,
-			action: "Revoke all",
-			name: name.split(" ").at(-1),
-			run,
-		}))
-	)
-		return;
-	navigate(can(BASE, "list", "sudo") ? BASE : BASE + id);
-	const skipped = totals.hidden
-		? ` A deny rule in your policies protects ${pluralize(totals.hidden, "other lease")}.`
-		: "";
-	announce(
-		`Revoking ${pluralize(totals.tokens, "token")} and ${pluralize(totals.secrets, "secret")}.${skipped}`,
-		skipped ? "warning" : "ok",
-	);
+	const isDone = await confirmAction({
+		title: `Revoke the leases of ${name}?`,
+		text: "This revokes all its tokens, their child tokens and its secrets. The application can still log in again.",
+		action: "Revoke all",
+		name: name.split(" ").at(-1),
+		run: () => revokeOwners([id]),
+	});
+	if (isDone) navigate(can(BASE, "list", "sudo") ? BASE : BASE + id);
 }
 
 async function openOwner({ path, signal }, id) {
-	const revokeAll = `sys/leases/revoke-owner/${id}`;
+	const revokeAll = REVOKE_OWNER + id;
 	const scan = startScan({
 		signal,
 		async step(after) {
@@ -176,7 +177,7 @@ async function openOwner({ path, signal }, id) {
 		id !== "unknown" &&
 		scan.items.length > 0 &&
 		can(revokeAll, "update", "sudo") &&
-		Button({ kind: "danger", icon: "trash", onclick: () => confirmRevokeAll(id, revokeAll, can) }, "Revoke all");
+		Button({ kind: "danger", icon: "trash", onclick: () => confirmRevokeAll(id, can) }, "Revoke all");
 	return () =>
 		Page(
 			{ title: names.get(id) ?? id, crumbs: [[BASE, BASE], [id]], actions: Actions(), requests },

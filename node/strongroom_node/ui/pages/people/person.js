@@ -1,6 +1,6 @@
 // One person: logins, groups, policies with their origin, MFA and tokens.
 
-import { list, loadCapabilities, read } from "../../api.js";
+import { loadCapabilities, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Badge, Button, Muted } from "../../components/basics.js";
 import { Empty, Page, Section } from "../../components/page.js";
@@ -11,12 +11,21 @@ import { Properties, Table } from "../../components/table.js";
 import { GROUPS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
+import { REVOKE_OWNER } from "../leases.js";
 import { openPersonMFA } from "../mfa/person.js";
 import { AllOperations, UnreadableGroups } from "./common.js";
 import { ENTITY, findUserPath, formatLogin, formatName, GROUP, readGroups } from "./directory.js";
-import { deletePerson, editPerson, setPassword, toggleDisabled } from "./person_actions.js";
+import {
+	deletePerson,
+	editPerson,
+	listOwners,
+	OWNERS,
+	revokeTokens,
+	setPassword,
+	toggleDisabled,
+} from "./person_actions.js";
 
-const OWNERS = "sys/leases/owners/";
+const EXPLAIN = "sys/explain";
 
 export async function openPerson({ path, signal }) {
 	const entity = await read(path, {}, signal);
@@ -24,7 +33,13 @@ export async function openPerson({ path, signal }) {
 	if (!entity) return () => Page({ title: "Not found", crumbs }, Empty({ icon: "user", title: "No such person" }));
 	const userPaths = entity.aliases.map(findUserPath).filter(Boolean);
 	const [can, membership, mfa] = await Promise.all([
-		loadCapabilities([path, OWNERS, ...userPaths.flatMap((user) => [user, `${user}/password`])]),
+		loadCapabilities([
+			path,
+			OWNERS,
+			`${REVOKE_OWNER}id`,
+			EXPLAIN,
+			...userPaths.flatMap((user) => [user, `${user}/password`]),
+		]),
 		readGroups(entity.group_ids, "parent_group_ids"),
 		openPersonMFA(entity),
 	]);
@@ -33,6 +48,13 @@ export async function openPerson({ path, signal }) {
 	);
 	const tokens = hasEndpoint(`${OWNERS}{owner}`) && can(OWNERS, "list", "sudo") && scanTokens(entity, signal);
 	const canDelete = [path, ...userPaths].every((target) => can(target, "delete"));
+	const Explain = () =>
+		can(EXPLAIN, "update", "sudo") &&
+		Button({ kind: "quiet", icon: "help", href: link(EXPLAIN, { entity: entity.id }) }, "Check a request");
+	const Revoke = () =>
+		tokens.items?.length > 0 &&
+		can(`${REVOKE_OWNER}id`, "update", "sudo") &&
+		Button({ kind: "danger", icon: "trash", onclick: () => revokeTokens(entity) }, "Revoke all");
 	return () =>
 		Page(
 			{
@@ -56,14 +78,14 @@ export async function openPerson({ path, signal }) {
 			]),
 			Section({ title: "Logins" }, Logins(entity, can, users)),
 			Section(
-				{ title: "Policies" },
+				{ title: "Policies", actions: Explain() },
 				Policies(entity, membership.groups, users),
 				!membership.isComplete && UnreadableGroups(),
 			),
 			mfa.Section(),
 			tokens &&
 				Section(
-					{ title: "Live tokens" },
+					{ title: "Live tokens", actions: Revoke() },
 					tokens.view(Tokens, () => Muted("None")),
 				),
 			h("div", null, AllOperations(path)),
@@ -122,14 +144,7 @@ function Policies(entity, groups, users) {
 }
 
 const scanTokens = (entity, signal) =>
-	startScan({
-		signal,
-		pageSize: Infinity,
-		async step(after) {
-			const { key_info: owners, next, hidden } = await list(OWNERS, { after }, signal);
-			return { items: Object.entries(owners).filter(([, owner]) => owner.entity_id === entity.id), next, hidden };
-		},
-	});
+	startScan({ signal, pageSize: Infinity, step: (after) => listOwners(entity, after, signal) });
 
 function Tokens(entries) {
 	const sum =

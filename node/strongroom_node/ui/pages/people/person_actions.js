@@ -1,6 +1,6 @@
 // The dialogs that change a person.
 
-import { read, remove, write } from "../../api.js";
+import { list, read, remove, write } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { confirmAction, openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
@@ -11,6 +11,7 @@ import { h } from "../../render.js";
 import { navigate, reload } from "../../router.js";
 import { session } from "../../session.js";
 import { requireUnchanged } from "../../undo.js";
+import { revokeOwners } from "../leases.js";
 import { PolicyEffect, UnreadableGroups } from "./common.js";
 import {
 	changeMembers,
@@ -24,6 +25,8 @@ import {
 	subtract,
 } from "./directory.js";
 import { createPasswordForm } from "./password_form.js";
+
+export const OWNERS = "sys/leases/owners/";
 
 const describeSelf = (entity) => (entity.id === session.token.entity_id ? " That includes your own token." : "");
 
@@ -93,10 +96,41 @@ export async function toggleDisabled(entity) {
 		title: `${action} ${formatName(entity)}?`,
 		text: entity.disabled
 			? "They can log in again, and their unexpired tokens work again."
-			: `They cannot log in, and all their tokens are rejected until you enable them again.${describeSelf(entity)}`,
+			: `They cannot log in, and all their tokens are rejected until you enable them again. Their leased secrets, such as database users, work until you revoke them under Live tokens.${describeSelf(entity)}`,
 		action,
 		kind: entity.disabled ? "primary" : "danger",
 		run: () => write(ENTITY + entity.id, { disabled: !entity.disabled }),
+	});
+	if (isDone) reload();
+}
+
+/** Scan one step of the leases, and return the `[id, totals]` of the entity's logins as `items`. */
+export async function listOwners(entity, after, signal) {
+	const { key_info: owners, next, hidden } = await list(OWNERS, { after }, signal);
+	return { items: Object.entries(owners).filter(([, owner]) => owner.entity_id === entity.id), next, hidden };
+}
+
+export async function revokeTokens(entity) {
+	const isDone = await confirmAction({
+		title: `Revoke the tokens of ${formatName(entity)}?`,
+		text: [
+			"This revokes the tokens of all their logins, with the child tokens and leased secrets.",
+			entity.id === session.token.entity_id && " The token of this session stays valid.",
+			!entity.disabled && " They can log in again unless you disable them.",
+		],
+		action: "Revoke all",
+		name: "revoke",
+		async run() {
+			// The page's own scan may be incomplete, or older than the latest login.
+			const ids = new Set();
+			let after = "";
+			do {
+				const step = await listOwners(entity, after);
+				for (const [id] of step.items) ids.add(id);
+				after = step.next;
+			} while (after);
+			await revokeOwners([...ids]);
+		},
 	});
 	if (isDone) reload();
 }
