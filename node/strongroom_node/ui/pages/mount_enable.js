@@ -1,7 +1,7 @@
 // Enable a secrets engine or an auth method.
 
 import { loadCapabilities, read, send } from "../api.js";
-import { findIcon, refreshMounts } from "../catalog.js";
+import { catalog, findIcon, refreshMounts } from "../catalog.js";
 import { Button, Icon } from "../components/basics.js";
 import { createForm } from "../components/form.js";
 import { Page } from "../components/page.js";
@@ -80,8 +80,15 @@ export default async function openEnable(page) {
 		);
 }
 
+function suggestPath(name, isAuth) {
+	const isUsed = (path) => catalog.mounts.some((mount) => mount.path.startsWith(`${isAuth ? "auth/" : ""}${path}/`));
+	let path = name;
+	for (let number = 2; isUsed(path); number++) path = `${name}-${number}`;
+	return path;
+}
+
 function openForm(page, isAuth, type, [title, summary]) {
-	const values = { path: type.split("-")[0] };
+	const values = { path: suggestPath(type.split("-")[0], isAuth) };
 	const fields = [
 		{
 			name: "path",

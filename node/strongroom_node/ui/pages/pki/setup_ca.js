@@ -77,6 +77,13 @@ const Fields = (state, { kinds, keyTypes, options, validity }) => [
 		}),
 ];
 
+const IntermediateHint = () =>
+	h(
+		"p",
+		{ class: "muted" },
+		"An intermediate CA below this mount's CA gets its own mount: enable another PKI engine, and choose “An intermediate CA, signed by another mount”.",
+	);
+
 function SigningRequest(mount, state, complete) {
 	const submit = async () => complete(await setSigned(mount, state.bundle));
 	const save = Button(
@@ -136,6 +143,7 @@ export async function openCASetup(page, isFirst) {
 		Page(
 			{ ...header, requests },
 			isFirst ? Steps(SETUP_STEPS, 0) : h("h2", null, "Add an issuer"),
+			!isFirst && !state.csr && IntermediateHint(),
 			state.csr
 				? SigningRequest(mount, state, complete)
 				: JobForm(
