@@ -130,17 +130,21 @@ def _summarize_role(role: Role) -> dict[str, str]:
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role."),
     "key_type": Text("`ca` to sign keys, `otp` for one-time passwords.", required=True, choices=("ca", "otp")),
-    "default_user": Text("Default username.", common=True),
-    "allowed_users": Text("Allowed usernames, comma-separated; * for all.", common=True),
+    "default_user": Text("Default username. In a `ca` role, it must be among the allowed users.", common=True),
+    "allowed_users": Text(
+        "Allowed usernames, comma-separated; * for all. If empty, a `ca` role allows none.", common=True
+    ),
     # one-time passwords
-    "cidr_list": Text("Allowed CIDR blocks of hosts, comma-separated.", common=True),
+    "cidr_list": Text("Allowed CIDR blocks of hosts in an `otp` role, comma-separated.", common=True),
     "exclude_cidr_list": Text("CIDR blocks to exclude from cidr_list."),
     "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
     "issuer_ref": Text(
         "The issuer that signs: `default`, a name or an ID.", default=DEFAULT_REFERENCE, of="issuers", label="Issuer"
     ),
-    "allow_user_certificates": Bool("Whether user certificates are allowed.", common=True),
+    "allow_user_certificates": Bool(
+        "Whether user certificates are allowed. A `ca` role needs user or host certificates.", common=True
+    ),
     "allow_host_certificates": Bool("Whether host certificates are allowed."),
     "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
     "allowed_users_template": Bool("Whether `allowed_users` has identity templates."),
@@ -156,7 +160,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "allowed_critical_options": Text("Allowed critical options, comma-separated; all if empty."),
     "default_critical_options": KeyValue("Default critical options."),
     "allowed_extensions": Text("Allowed extensions, comma-separated; * for all, none if empty."),
-    "default_extensions": KeyValue("Default extensions."),
+    "default_extensions": KeyValue(
+        "Default extensions. A terminal needs `permit-pty`, with an empty value.", common=True
+    ),
     "default_extensions_template": Bool("Whether values of `default_extensions` have identity templates."),
     "allowed_user_key_lengths": Map("Allowed key types, each with its size in bits or a list of sizes; all if empty."),
     "ttl": Duration("Default TTL of certificates.", common=True),
