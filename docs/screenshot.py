@@ -7,13 +7,15 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from playwright.sync_api import Browser, Route
+from support.fakes.sync_clouds import running_stores_for_servers
 from support.harness.clients.browser import API, Tab, running_chromium
 from support.harness.clusters.cluster import running_cluster
-from support.samples.ui_showcase import create_showcase, fill_series
+from support.samples.ui_showcase import build_takeover, create_showcase, fill_series
 
 DOCS = Path(__file__).parent
 OUTPUT = DOCS.parent / "build" / "screenshots"
@@ -49,7 +51,26 @@ def _review_narrower_policy(tab: Tab) -> None:
     tab.page.wait_for_selector("dialog")
 
 
+def _show_takeover(tab: Tab) -> None:
+    tab.page.route("**/v1/sys/takeover", lambda route: route.fulfill(json={"data": build_takeover()}))
+    tab.go("sys/takeover")
+    tab.page.unroute("**/v1/sys/takeover")
+
+
 _FURTHER_SCENES = (
+    Scene("people-person", "identity/entity/id/", lambda tab: tab.page.locator("td a", has_text="maria").first.click()),
+    Scene("groups-group", "identity/group/id/", lambda tab: tab.click("security")),
+    Scene("mfa-enforcement", "identity/mfa/login-enforcement/security"),
+    Scene("namespaces-namespace", "sys/namespaces/checkout"),
+    Scene("sync-destination", "sys/sync/destinations/azure-kv/shop"),
+    Scene("usage-denials", "sys/usage/denials"),
+    Scene("usage-growth", "sys/usage/growth"),
+    Scene("approle-roles", "auth/approle/"),
+    Scene("approle-role", "auth/approle/role/orders"),
+    Scene("transit-keys", "transit/"),
+    Scene("pki-roles", "pki/roles/"),
+    Scene("pki-issue", "pki/issue/web"),
+    Scene("takeover-held", "sys/takeover", _show_takeover),
     Scene("policies-builder", "sys/policies/acl/team?view=edit", lambda tab: tab.fill("Path", "secret/shop/")),
     Scene("policies-review", "sys/policies/acl/team?view=edit", _review_narrower_policy),
     Scene("kv-folder", "secret/team/"),
@@ -77,6 +98,7 @@ def _show(tab: Tab, scene: Scene) -> None:
     tab.page.evaluate("document.activeElement.blur()")
     tab.go(scene.route)
     scene.prepare(tab)
+    tab.page.evaluate("document.querySelector('#sidebar details:not(:has([aria-current]))')?.removeAttribute('open')")
     tab.page.mouse.move(0, 0)
     tab.page.wait_for_timeout(SETTLE_MS)
     tab.page.wait_for_selector("body:not(:has([aria-busy=true]))")
@@ -91,6 +113,7 @@ def _list_scenes(tab: Tab) -> Iterator[Scene]:
 def _capture(tab: Tab, name: str) -> None:
     for device, (width, height) in reversed(VIEWPORTS.items()):
         tab.page.set_viewport_size({"width": width, "height": height})
+        tab.page.evaluate("import('/ui/render.js').then(({ redraw }) => redraw())")  # diagrams depend on the width
         for scheme in reversed(SCHEMES):
             tab.page.emulate_media(color_scheme="dark" if scheme == "dark" else "light")
             tab.page.screenshot(path=OUTPUT / f"{device}-{scheme}" / f"{name}.png", full_page=True)
@@ -127,6 +150,16 @@ def _write_readme_images(tab: Tab) -> None:
         tab.page.screenshot(path=DOCS / "images" / f"{name}.png")
 
 
+@contextmanager
+def _running_showcase() -> Iterator[tuple[API, API]]:
+    with tempfile.TemporaryDirectory() as name, running_stores_for_servers(["azure-kv"]) as (environment, stores):
+        directory = Path(name)
+        (directory / "plugins").mkdir(mode=0o700)
+        settings = f'ui = true\naudit_file_dirs = ["{directory}"]\nplugin_directory = "{directory}/plugins"\n'
+        with running_cluster(directory, extra=settings, environment=environment) as cluster:
+            yield create_showcase(API(cluster.leader().address, cluster.token), directory, stores["azure-kv"].settings)
+
+
 def main() -> None:
     """Start three nodes with sample data, and capture the selected pages."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -134,12 +167,7 @@ def main() -> None:
     parser.add_argument("--readme", action="store_true", help="renew only the two images in docs/images")
     options = parser.parse_args()
     prefixes = tuple(options.prefixes or [""])
-    with (
-        tempfile.TemporaryDirectory() as directory,
-        running_cluster(Path(directory), extra=f'ui = true\naudit_file_dirs = ["{directory}"]\n') as cluster,
-        running_chromium() as browser,
-    ):
-        administrator, developer = create_showcase(API(cluster.leader().address, cluster.token), Path(directory))
+    with _running_showcase() as (administrator, developer), running_chromium() as browser:
         tab = _open_tab(browser, administrator)
         if options.readme:
             _write_readme_images(tab)

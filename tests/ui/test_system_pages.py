@@ -10,9 +10,8 @@ from playwright.sync_api import expect
 from support.fakes.plugin import install_fake_plugin
 from support.harness.clients.browser import API
 from support.harness.clusters.cluster import running_cluster
+from support.samples.ui_showcase import build_takeover
 from support.servers.webhook_receiver import CREDENTIAL, is_signed_with
-
-from strongroom_node.takeover.report import Report, SourceInfo
 
 HOSTILE_PATH = "=cmd|<img src=x>/"
 
@@ -48,25 +47,11 @@ def receiver():
         server.shutdown()
 
 
-def build_takeover():
-    report = Report()
-    report.items.update({"kv secrets": 18_204, "mounts": 14, "policies": 87, "tokens": 3120, "leases": 412})
-    report.add_omission(HOSTILE_PATH, "the engine type kmip is not supported")
-    for number in range(25):
-        report.add_omission(f"sys/policies/egp/rule-{number}", "Sentinel policies are not supported")
-    report.add_change("pki/", "CRLs are rebuilt at the first start")
-    report.expired_leases.update({"database/": 12, "aws/": 3})
-    report.add_rotation(1_700_000_000)
-    records = {"total": 61_230, "carried": 60_105, "obsolete": 1099, "omitted": 26}
-    times = {"converted_at": "2026-01-02T03:04:05Z", "activated_at": None}
-    return {"state": "held", **times, **report.describe(SourceInfo("Vault", "1.19.5", "prod", 9), records)}
-
-
 def test_takeover_page_is_offered_only_after_a_takeover_and_activates_after_confirmation(tab, open_tab, api):
     tab.go("sys/takeover")
     tab.expect_text("No takeover created this cluster")
     expect(tab.page.locator(".sidebar a", has_text="Takeover")).to_have_count(0)
-    takeover = build_takeover()
+    takeover = build_takeover(HOSTILE_PATH)
 
     def activate(route):
         takeover.update(state="active", activated_at="2026-01-03T03:04:05Z")

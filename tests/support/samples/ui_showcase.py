@@ -4,8 +4,11 @@ import math
 from pathlib import Path
 from typing import Any
 
+from support.fakes.plugin import install_fake_plugin
 from support.harness.clients.browser import API
 from support.samples.ui import MARKED_SECRET, create_sample
+
+from strongroom_node.takeover.report import Report, SourceInfo
 
 _ADMINISTRATOR_POLICY = (
     'path "*" {\n  capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"]\n}\n'
@@ -17,6 +20,18 @@ _SHOP_POLICY = """path "secret/data/shop/+/payments" {
 path "transit/encrypt/orders" {
   capabilities = ["update"]
 }
+
+path "secret/data/shop/prod/orders" {
+  capabilities = ["read"]
+  control_group {
+    factor "review" {
+      identity {
+        group_names = ["security"]
+        approvals   = 1
+      }
+    }
+  }
+}
 """
 
 
@@ -27,8 +42,40 @@ def _log_in(api: API, name: str, policies: str) -> API:
     return API(api.address, auth["client_token"])
 
 
-def create_showcase(api: API, directory: Path) -> tuple[API, API]:
-    """Fill a new cluster, and return the clients of an administrator and of a developer."""
+def _create_groups(api: API, administrator: API, developer: API) -> None:
+    for name, policy, member in (("security", "admin", administrator), ("checkout-team", "team", developer)):
+        entity = member.read("auth/token/lookup-self")["entity_id"]
+        api.write("identity/group", name=name, policies=[policy], member_entity_ids=[entity])
+    method = api.write("identity/mfa/method/totp", issuer="Example", method_name="authenticator")["data"]["method_id"]
+    security = api.read("identity/group/name/security")
+    api.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=security["member_entity_ids"][0])
+    api.write("identity/mfa/login-enforcement/security", mfa_method_ids=[method], identity_group_ids=[security["id"]])
+
+
+def _create_namespaces(api: API) -> None:
+    for name, mounts_max in (("analytics", 5), ("checkout", 10), ("platform", 20)):
+        api.write(f"sys/namespaces/{name}", custom_metadata={"owner": f"{name}@example.com"})
+        api.write(f"sys/quotas/namespace/{name}", max_mounts=mounts_max, max_leases=5000, max_bytes=256 << 20)
+        api.write(f"{name}/sys/mounts/secret", type="kv-v2")
+    api.write("checkout/sys/namespaces/staging")
+
+
+def _create_integrations(api: API, plugin_directory: Path, key_vault: dict[str, str]) -> None:
+    plugin = install_fake_plugin(plugin_directory, "vault-plugin-secrets-acme")
+    for version in ("v1.4.2", "v1.5.0"):
+        catalog_entry = {"command": plugin.command, "sha256": plugin.sha256, "args": ["secret"], "version": version}
+        api.write("sys/plugins/catalog/secret/acme", **catalog_entry)
+    api.write("sys/sync/destinations/azure-kv/shop", **key_vault)
+    for name in ("shop/prod/orders", "shop/prod/payments"):
+        api.write("sys/sync/destinations/azure-kv/shop/associations/set", mount="secret", secret_name=name)
+    api.write("sys/events/webhooks/approvals", url=f"{api.address}/hooks/approvals", event_types=["control-group/*"])
+
+
+def create_showcase(api: API, directory: Path, key_vault: dict[str, str]) -> tuple[API, API]:
+    """Fill a new cluster, and return the clients of an administrator and of a developer.
+
+    `directory` takes the audit log and has the cluster's `plugins` directory. `key_vault` configures a sync destination.
+    """
     api.write("sys/audit/file", type="file", options={"file_path": str(directory / "audit.log")})
     api.write("sys/mounts/secret", type="kv-v2", description="Application secrets")
     create_sample(api)
@@ -38,13 +85,30 @@ def create_showcase(api: API, directory: Path) -> tuple[API, API]:
     schedule = {"interval": "24h", "retain": 7, "storage_type": "local", "local_max_space": "1GB"}
     api.write("sys/storage/raft/snapshot-auto/config/daily", path_prefix="daily", **schedule)
     administrator, developer = _log_in(api, "maria", "admin"), _log_in(api, "jonas", "team,shop")
-    api.write("identity/group", name="checkout-team", policies=["team"])
-    for path in ("team/db", "team/db", "team/stripe", "shop/prod/payments", "ci/deploy-key"):
+    _create_groups(api, administrator, developer)
+    _create_namespaces(api)
+    for path in ("team/db", "team/db", "team/stripe", "shop/prod/payments", "ci/deploy-key", "shop/prod/orders"):
         developer.send("GET", f"secret/data/{path}")
     api.write("sys/mounts/pki-legacy", type="pki", description="The previous CA")
     api.write("pki-legacy/root/generate/internal", common_name="Example Legacy Root", key_type="ec", ttl="744h")
     api.write("pki/issue/web", common_name="api.example.com", ttl="120h")
+    _create_integrations(api, directory / "plugins", key_vault)
     return administrator, developer
+
+
+def build_takeover(omitted_path: str = "kmip/") -> dict[str, Any]:
+    """Build the data of `sys/takeover` for a cluster that is on hold, which a new cluster cannot have."""
+    report = Report()
+    report.items.update({"kv secrets": 18_204, "mounts": 14, "policies": 87, "tokens": 3120, "leases": 412})
+    report.add_omission(omitted_path, "the engine type kmip is not supported")
+    for number in range(25):
+        report.add_omission(f"sys/policies/egp/rule-{number}", "Sentinel policies are not supported")
+    report.add_change("pki/", "CRLs are rebuilt at the first start")
+    report.expired_leases.update({"database/": 12, "aws/": 3})
+    report.add_rotation(1_700_000_000)
+    records = {"total": 61_230, "carried": 60_105, "obsolete": 1099, "omitted": 26}
+    times = {"converted_at": "2026-01-02T03:04:05Z", "activated_at": None}
+    return {"state": "held", **times, **report.describe(SourceInfo("Vault", "1.19.5", "prod", 9), records)}
 
 
 def fill_series(series: list[dict[str, Any]]) -> None:
