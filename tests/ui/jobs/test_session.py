@@ -12,6 +12,10 @@ def test_all_sections_of_the_sidebar_are_visible_with_fifty_mounts(open_user, jo
     sidebar = user.page.get_by_role("navigation", name="Main")
     for section in ("Secrets", "Access", "Operations", "Administration"):
         expect(sidebar.get_by_text(section, exact=True)).to_be_in_viewport(ratio=1)
+    assert sidebar.evaluate("(element) => element.scrollHeight") == 720
+    for route, title in (("sys/", "Tools"), ("", "Home")):
+        user.tab.go(route)
+        expect(sidebar.get_by_role("link", name=title)).to_be_in_viewport(ratio=1)
 
     user.click("All engines")
     user.click(f"Pin {prefix}-49/ to the sidebar")

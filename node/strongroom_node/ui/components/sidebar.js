@@ -12,11 +12,12 @@ const SECTIONS = ["", "Secrets", "Access", "Operations", "Administration"];
 const COLLAPSED_SECTION = "Administration";
 let isExpanded = false;
 
-/** Select the mounts to show: pinned ones, then recent ones, then any. They keep their order, so that no link moves. */
+/** Select the mounts to show: pinned, recent, key/value, then any. They keep their order, so that no link moves. */
 function selectMounts() {
 	const engines = catalog.mounts.filter((mount) => !mount.isAuth && !["system", "identity"].includes(mount.type));
 	const preferred = [...listPinnedMounts(), ...listRecentPaths()].map(findMount);
-	const selected = [...new Set([...preferred, ...engines])]
+	const rank = ({ type }) => ({ kv: 0, cubbyhole: 2 })[type] ?? 1;
+	const selected = [...new Set([...preferred, ...engines.toSorted((a, b) => rank(a) - rank(b))])]
 		.filter((mount) => engines.includes(mount))
 		.slice(0, MOUNTS_MAX);
 	return engines
@@ -35,11 +36,21 @@ function listEntries(section) {
 function findCurrentEntry(entries, path, pageID) {
 	const mountEntry = entries.find((entry) => !entry.id && `${path}/`.startsWith(entry.path));
 	const listID = findMount(path)?.isAuth ? "auth-methods" : "engines";
+	const isInMount = pageID !== "account" && !["system", undefined].includes(findMount(path)?.type);
 	return (
 		mountEntry ??
 		entries.find((entry) => entry.id === pageID) ??
-		entries.find((entry) => entry.id === listID && !["system", undefined].includes(findMount(path)?.type))
+		entries.find((entry) => entry.id === listID && isInMount)
 	);
+}
+
+/** Scroll the sidebar to an entry. `scrollIntoView` would also scroll the page. */
+function revealEntry(label) {
+	const sidebar = label.closest("nav");
+	const { top, bottom } = label.getBoundingClientRect();
+	const frame = sidebar.getBoundingClientRect();
+	if (top < frame.top) sidebar.scrollTop = 0;
+	else if (bottom > frame.bottom) sidebar.scrollTop = sidebar.scrollHeight;
 }
 
 export function Sidebar({ path, pageID, onclick }) {
@@ -59,7 +70,7 @@ export function Sidebar({ path, pageID, onclick }) {
 				"a",
 				{ href: link(entry.path), "aria-current": entry === current ? "page" : null, onclick },
 				Icon(entry.icon),
-				h("span", null, entry.title),
+				h("span", entry === current ? { key: "current", oncreate: revealEntry } : null, entry.title),
 			),
 		);
 	function Section({ title, entries }) {
