@@ -31,7 +31,11 @@ export function Page({ title, summary, badge, crumbs, actions, requests, tabs },
 				h(
 					"div",
 					{ class: "actions" },
-					requests && Button({ icon: "terminal", onclick: () => openCopyAs(requests()) }, "Copy as"),
+					requests &&
+						Button(
+							{ icon: "terminal", onclick: () => openCopyAs(requests()) },
+							h("span", { class: "wide" }, "Copy as"),
+						),
 					actions,
 				),
 			),
