@@ -74,8 +74,12 @@ export const canCreate = (can, creator, path) =>
 	creator && isAllowed(can, creator, path, creator.needsCreate ? "create" : "update");
 
 /** Return the actions that fill a list without a form of its own, such as `keys/import`. */
-export const listStarters = (list, endpoints) =>
-	listTopLevel(endpoints).filter(({ template, canWrite }) => canWrite && template.startsWith(`${list.template}/`));
+export function listStarters(list, endpoints) {
+	const isBelow = (endpoint, parent) => endpoint.template.startsWith(`${parent.template}/`);
+	const actions = listTopLevel(endpoints).filter((endpoint) => endpoint.canWrite && isBelow(endpoint, list));
+	// An action below another one, such as `totp/generate`, needs an existing item.
+	return actions.filter((action) => !actions.some((other) => isBelow(action, other)));
+}
 
 export const formatItemPath = (item, values, name) =>
 	item && fillTemplate(item.template, { ...values, [item.parameters.at(-1).name]: name });

@@ -40,7 +40,9 @@ export async function openOverview({ mount, endpoints, signal }) {
 			const names = isPreviewed
 				? await list(endpoint.template, { limit: PREVIEW_NAMES + 1 }, signal, PREVIEW).catch(() => null)
 				: null;
-			const starters = listStarters(endpoint, endpoints).filter((other) => canOpen(can, other, other.template));
+			const starters = creators[index]
+				? []
+				: listStarters(endpoint, endpoints).filter((other) => canOpen(can, other, other.template));
 			const paths = names?.keys.map((name) => formatItemPath(endpoint.item, {}, name)).slice(0, PREVIEW_NAMES) ?? [];
 			const canUse = await loadCapabilities(paths);
 			const isLink = (path) => canOpen(canUse, endpoint.item, path);
