@@ -15,6 +15,9 @@ READ_STORAGE = """async () => [
   document.cookie, history.state, window.name,
   ...(await indexedDB.databases()), ...(await caches.keys()), ...(await navigator.serviceWorker.getRegistrations()),
 ].filter(Boolean)"""
+CHECK_ACCESSIBILITY = """async () => [
+  (await axe.run({resultTypes: ["violations"]})).violations, document.documentElement.scrollWidth > innerWidth,
+]"""
 LIST_ATTRIBUTES = """() => [document.title, ...[...document.querySelectorAll("*")].flatMap(
   (element) => [...element.attributes].map(({ value }) => value))].join(" ")"""
 
@@ -28,17 +31,36 @@ def visit_all(tab: Tab):
         yield route
 
 
-def test_no_page_retains_a_secret_and_only_the_login_has_the_token(open_tab, api, server):
+def find_violations(tab: Tab, name: str) -> dict:
+    """Return what axe reports about the current state, and whether it is wider than the window."""
+    violations, is_too_wide = tab.page.evaluate(CHECK_ACCESSIBILITY)
+    problems = {(name, violation["id"]): violation["nodes"][0]["html"] for violation in violations}
+    return problems | ({(name, "scrolls horizontally"): ""} if is_too_wide else {})
+
+
+@pytest.mark.timeout(480)  # 60 pages take two minutes on a busy machine
+@pytest.mark.parametrize(("scheme", "width"), limit_cases([("dark", 360), ("light", 1280)], 1))
+def test_every_page_is_accessible_and_retains_no_secret(open_tab, api, server, scheme, width):
+    """The checks share one visit of each page, because loading the pages takes most of the time."""
     token = api.create_token(EVERYTHING)
-    tab = open_tab()
+    tab = open_tab(color_scheme=scheme, viewport={"width": width, "height": 800})
     urls = []
     tab.page.on("request", lambda request: urls.append(request.url))
+    tab.load()
+    tab.page.wait_for_selector("form")
+    tab.page.evaluate(Axe().axe_script)
+    problems = find_violations(tab, "login")
     tab.log_in(token)
     attributes = []
     for route in visit_all(tab):
+        problems |= find_violations(tab, route)
         assert MARKED_SECRET not in tab.page.content(), route
         tab.page.evaluate("document.querySelectorAll('[aria-label^=Reveal]').forEach((button) => button.click())")
         attributes.append(tab.page.evaluate(LIST_ATTRIBUTES))
+    tab.go("secret/team/db")
+    tab.click("Copy as")
+    assert not problems | find_violations(tab, "dialog")
+
     history = tab.page.context.new_cdp_session(tab.page).send("Page.getNavigationHistory")
     local, session = tab.page.evaluate("[{...localStorage}, {...sessionStorage}]")
     assert token in session.pop("strongroom.login")
@@ -47,27 +69,3 @@ def test_no_page_retains_a_secret_and_only_the_login_has_the_token(open_tab, api
     assert token not in traces
     assert tab.page.evaluate(READ_STORAGE) == tab.page.context.cookies() == []
     assert all(url.startswith(f"{server.address}/") for url in urls)
-
-
-@pytest.mark.parametrize(("scheme", "width"), limit_cases([("dark", 360), ("light", 1280)], 1))
-def test_every_page_is_accessible(open_tab, server, scheme, width):
-    tab = open_tab(color_scheme=scheme, viewport={"width": width, "height": 800}, bypass_csp=True)
-    tab.load()
-    tab.page.wait_for_selector("form")
-    tab.page.evaluate(Axe().axe_script)
-    problems = {}
-
-    def check(name):
-        violations = tab.page.evaluate("axe.run({resultTypes: ['violations']}).then((result) => result.violations)")
-        problems.update({(name, each["id"]): each["nodes"][0]["html"] for each in violations})
-        if tab.page.evaluate("document.documentElement.scrollWidth") > width:
-            problems[name, "scrolls horizontally"] = ""
-
-    check("login")
-    tab.log_in(server.token)
-    for route in visit_all(tab):
-        check(route)
-    tab.go("secret/team/db")
-    tab.click("Copy as")
-    check("dialog")
-    assert not problems
