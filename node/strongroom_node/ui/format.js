@@ -52,6 +52,9 @@ export function formatRelative(time, now = Date.now()) {
 export const formatTime = (time) =>
 	new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
 
+/** Format the RFC 3339 times within a message of the server. */
+export const formatTimesIn = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatTime);
+
 /** @param {number} bytes */
 export function formatBytes(bytes) {
 	const power = Math.min(4, Math.floor(Math.log2(bytes || 1) / 10));

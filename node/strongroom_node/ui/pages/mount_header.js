@@ -30,10 +30,11 @@ export function describeMountHeader(mount, can) {
 	if (mount.type === "system")
 		return { title: "Tools", summary: "Response wrapping, password policies, rate limits, random bytes and hashes." };
 	const hasSettings = mount.type !== "cubbyhole" && (findTunePath(mount, can, "read") || canDisable(mount, can));
+	const title = mount.path.replace(/^auth\/|\/$/g, "");
 	return {
-		title: mount.path.replace(/^auth\/|\/$/g, ""),
+		title,
 		summary: mount.description,
-		badge: Badge("", formatType(mount)),
+		badge: title !== formatType(mount) && Badge("", formatType(mount)),
 		crumbs: [[mount.path]],
 		actions: hasSettings && Button({ icon: "settings", href: link(`${formatMountPath(mount)}/tune`) }, "Settings"),
 	};

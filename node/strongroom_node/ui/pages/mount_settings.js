@@ -19,10 +19,12 @@ const TTLS = ["default_lease_ttl", "max_lease_ttl"];
 const AUTH_ONLY = ["token_type", "user_lockout_config"];
 // What resets a setting that was absent; an empty value would leave it unchanged.
 const RESETS = { default_lease_ttl: "system", max_lease_ttl: "system", listing_visibility: "hidden" };
+const TTL_FIELD = { type: "integer", format: "seconds", isCommon: true };
 const OVERRIDES = {
-	description: { isCommon: true },
+	description: { isCommon: true, description: "" },
 	listing_visibility: { enum: ["hidden", "unauth"] },
-	...Object.fromEntries(TTLS.map((name) => [name, { type: "integer", format: "seconds", isCommon: true }])),
+	default_lease_ttl: { ...TTL_FIELD, description: "Empty means the server's default." },
+	max_lease_ttl: { ...TTL_FIELD, description: "Empty means the server's maximum." },
 };
 
 async function loadFields(mount) {

@@ -75,9 +75,9 @@ async function openRole(page) {
 				crumbs: splitCrumbs(mount.path, path),
 				requests: () => [{ method: "GET", path }],
 				actions: [
-					can(path, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit"),
 					can(path, "delete") &&
 						Button({ kind: "danger", icon: "trash", onclick: () => deleteRole(page, name) }, "Delete"),
+					can(path, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit"),
 					role.bind_secret_id &&
 						canDeliver(can, path) &&
 						Button({ kind: "primary", onclick: deliver }, "New secret ID"),
@@ -101,7 +101,7 @@ async function openRole(page) {
 			h(
 				"div",
 				{ class: "actions" },
-				can(`${path}/secret-id/`, "list") && Button({ kind: "quiet", href: link(`${path}/secret-id/`) }, "Secret IDs"),
+				can(`${path}/secret-id/`, "list") && Button({ href: link(`${path}/secret-id/`) }, "Secret IDs"),
 				AllOperations(path),
 			),
 		);

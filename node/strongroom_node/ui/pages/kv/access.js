@@ -4,7 +4,7 @@ import { send } from "../../api.js";
 import { Badge, Field, Muted, Notice, Options } from "../../components/basics.js";
 import { Page, Section, Time } from "../../components/page.js";
 import { Table } from "../../components/table.js";
-import { formatLabel, pluralize } from "../../format.js";
+import { formatLabel, formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { describeHeader } from "./secret.js";
@@ -63,7 +63,7 @@ export async function openAccess({ query, signal }, secret) {
 					Options(Object.entries(OPERATIONS)),
 				),
 			),
-			warnings?.map((warning) => Notice("info", warning)),
+			warnings?.map((warning) => Notice("info", formatTimesIn(warning))),
 			List({
 				title: "People, groups and roles",
 				columns: HOLDER_COLUMNS,

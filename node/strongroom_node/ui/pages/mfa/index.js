@@ -28,7 +28,7 @@ export default async function openMFA(page) {
 		can(METHODS, "list") &&
 		Button({ kind: "primary", icon: "plus", href: link(ENFORCEMENTS.slice(0, -1)) }, "Require MFA");
 	const AddService = (type) =>
-		can(METHODS + type, "update") && Button({ kind: "quiet", href: link(METHODS + type) }, `Add ${formatLabel(type)}`);
+		can(METHODS + type, "update") && Button({ href: link(METHODS + type) }, `Add ${formatLabel(type)}`);
 	return () =>
 		Page(
 			{
@@ -49,7 +49,10 @@ export default async function openMFA(page) {
 						action: Require(),
 					}),
 			can(METHODS, "list") &&
-				Section({ title: "Methods", actions: services.map(AddService) }, methods.length > 0 && Methods(methods)),
+				Section(
+					{ title: "Methods", actions: services.map(AddService) },
+					methods.length ? Methods(methods) : h("p", { class: "muted" }, "None yet."),
+				),
 		);
 }
 

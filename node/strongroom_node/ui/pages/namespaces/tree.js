@@ -98,17 +98,21 @@ export async function openTree({ signal }) {
 			h("p", { class: "help" }, omitted, "Usage and limits include the namespaces below."),
 		];
 	}
+	const Create = () =>
+		can(anyName, "update") && Button({ kind: "primary", icon: "plus", onclick: createNamespace }, "Create a namespace");
 	const header = {
 		title: "Namespaces",
 		summary: "Each has its own mounts, policies, people and tokens.",
-		actions:
-			can(anyName, "update") &&
-			Button({ kind: "primary", icon: "plus", onclick: createNamespace }, "Create a namespace"),
+		actions: roots.length > 0 && Create(),
 		requests: () => [
 			{ label: "List the namespaces", method: "LIST", path: NAMESPACES, cli: ["namespace", "list"] },
 			{ label: "List their usage", method: "LIST", path: USAGE },
 		],
 	};
 	const text = "Create one for each team that should manage its own secrets.";
-	return () => Page(header, roots.length ? Tree() : Empty({ icon: "folder", title: "No namespaces here", text }));
+	return () =>
+		Page(
+			header,
+			roots.length ? Tree() : Empty({ icon: "folder", title: "No namespaces here", text, action: Create() }),
+		);
 }

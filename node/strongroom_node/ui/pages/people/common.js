@@ -10,7 +10,7 @@ import { ENTITY, formatLogin } from "./directory.js";
 
 const PAGE_ROWS = 50;
 
-export const AllOperations = (path) => Button({ kind: "quiet", href: link(path, { view: "all" }) }, "All operations");
+export const AllOperations = (path) => Button({ href: link(path, { view: "all" }) }, "All operations");
 
 /** Draw a link to a person. A user without an entity leads to the form that creates one. */
 export function PersonLink({ id, title, aliases }) {

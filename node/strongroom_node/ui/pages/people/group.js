@@ -41,8 +41,8 @@ export async function openGroup({ path, signal }) {
 				crumbs,
 				requests: () => [{ method: "GET", path }],
 				actions: [
-					can(path, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit"),
 					can(path, "delete") && Button({ kind: "danger", icon: "trash", onclick: () => deleteGroup(group) }, "Delete"),
+					can(path, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit"),
 				],
 			},
 			Properties([

@@ -5,7 +5,7 @@ import { hasEndpoint } from "../../catalog.js";
 import { Badge, Notice } from "../../components/basics.js";
 import { Time } from "../../components/page.js";
 import { Table } from "../../components/table.js";
-import { pluralize } from "../../format.js";
+import { formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { BASE, isParseError } from "./store.js";
 
@@ -58,7 +58,7 @@ export async function loadImpact(name, text, signal) {
 			Verdict(data.totals),
 			data.changes.length > 0 && Table({ label: "Affected requests", columns: COLUMNS, rows: data.changes }),
 			data.changes.length === CHANGES_MAX && h("p", { class: "help" }, `Only the first ${CHANGES_MAX} are shown.`),
-			warnings?.length > 0 && h("p", { class: "help" }, warnings.join(" ")),
+			warnings?.length > 0 && h("p", { class: "help" }, formatTimesIn(warnings.join(" "))),
 		];
 	} catch (error) {
 		if (isParseError(error) || signal?.aborted) throw error;

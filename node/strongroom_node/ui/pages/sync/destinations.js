@@ -57,12 +57,13 @@ export async function openDestinations({ signal }) {
 		{ title: "Secrets", cell: (row) => counts.get(row) ?? "–" },
 	];
 	const types = Object.keys(STORES).filter((type) => can(formatNewPath(type), "create"));
+	const Add = () =>
+		types.length > 0 &&
+		Button({ kind: "primary", icon: "plus", onclick: () => chooseStore(types) }, "Add a destination");
 	const header = {
 		title: "Sync",
 		summary: "Keep copies of secrets in AWS Secrets Manager, Azure Key Vault or Google Secret Manager.",
-		actions:
-			types.length > 0 &&
-			Button({ kind: "primary", icon: "plus", onclick: () => chooseStore(types) }, "Add a destination"),
+		actions: destinations.length > 0 && Add(),
 		requests: () => [{ label: "List the destinations", method: "LIST", path: DESTINATIONS }],
 	};
 	const text = "Add a destination, then choose the secrets to send there.";
@@ -72,6 +73,6 @@ export async function openDestinations({ signal }) {
 			pauseNotice,
 			destinations.length
 				? Table({ label: "Destinations", columns, rows: destinations, key: formatDestinationPath })
-				: Empty({ icon: "cloud", title: "No destinations", text }),
+				: Empty({ icon: "cloud", title: "No destinations", text, action: Add() }),
 		);
 }

@@ -3,7 +3,7 @@
 import { Button, Notice, Options } from "../../components/basics.js";
 import { downloadCSV } from "../../components/files.js";
 import { Page } from "../../components/page.js";
-import { formatTime } from "../../format.js";
+import { formatTimesIn } from "../../format.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 
@@ -44,7 +44,7 @@ export const buildRequest = (report, query, label = `Report the ${report}`) => (
 
 // The start of counting is only a note, because it appears for up to 30 days. For stale secrets it decides the result.
 function Warning(warning, page) {
-	const text = warning.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/, formatTime);
+	const text = formatTimesIn(warning);
 	const isNote = /^(Counting began|No census)/.test(text) && page.path !== `${BASE}stale`;
 	return isNote ? h("p", { class: "help" }, text) : Notice("warning", text);
 }
