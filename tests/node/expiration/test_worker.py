@@ -279,6 +279,7 @@ async def test_consecutive_expiries_are_batched_into_rounds(harness, monkeypatch
         return await original()
 
     harness.worker.scan_due = scan
+    started_at = time.monotonic()  # not the first scan, which a busy machine can delay within its round
     task = asyncio.ensure_future(harness.worker.run())
     try:
         async with asyncio.timeout(60):
@@ -288,7 +289,8 @@ async def test_consecutive_expiries_are_batched_into_rounds(harness, monkeypatch
                 await asyncio.sleep(0)
     finally:
         task.cancel()
-    assert len(rounds) <= 1 + (rounds[-1] - rounds[0]) / interval
+    timer_resolution = 0.001
+    assert len(rounds) <= 1 + (rounds[-1] - started_at) / (interval - timer_resolution)
 
 
 actions = st.lists(
