@@ -1,6 +1,11 @@
 """A few hundred schedules for the default suite. `python -m sim` runs any number."""
 
+import os
+import subprocess
+import sys
 from dataclasses import replace
+from functools import wraps
+from pathlib import Path
 
 import pytest
 from sim.history import History, Operation, Violation
@@ -15,7 +20,23 @@ SCHEDULES = 320
 PARTS = 4
 
 
+def fix_set_order(test):
+    """Run a test in a process with the hash seed of `python -m sim`, because the order of sets changes a schedule."""
+
+    @wraps(test)
+    def run(**arguments):
+        program = f"from sim.test_simulator import {test.__name__} as test; test.__wrapped__(**{arguments!r})"
+        environment = {**os.environ, "PYTHONHASHSEED": "0", "PYTHONPATH": str(Path(__file__).parents[1])}
+        result = subprocess.run(
+            [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=False
+        )
+        assert result.returncode == 0, result.stderr
+
+    return run
+
+
 @pytest.mark.parametrize("part", range(PARTS))
+@fix_set_order
 def test_random_schedules_violate_no_invariant(part: int) -> None:
     acknowledged = reads = 0
     for seed in range(part, SCHEDULES, PARTS):
@@ -33,6 +54,7 @@ def test_random_schedules_violate_no_invariant(part: int) -> None:
 @pytest.mark.parametrize(
     ("fault", "event"), [({"sync_loss": 0.8}, "synced entries lost"), ({"empty_every": 0.4}, "readmitted")]
 )
+@fix_set_order
 def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: dict[str, float], event: str) -> None:
     event_count = 0
     for seed in range(40):
@@ -43,6 +65,7 @@ def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: 
     assert event_count >= 10
 
 
+@fix_set_order
 def test_invariants_hold_when_nodes_skip_the_pumps_around_a_sync() -> None:
     acknowledged = 0
     for seed in range(20):
@@ -64,6 +87,7 @@ def test_a_seed_gives_the_same_run() -> None:
     assert runs[0] == runs[1]
 
 
+@fix_set_order
 def test_simulator_detects_truncation_without_a_conflict() -> None:
     corrections = Corrections(truncates_conflicts_only=False)
     detected = 0
@@ -75,6 +99,7 @@ def test_simulator_detects_truncation_without_a_conflict() -> None:
     assert detected >= 5
 
 
+@fix_set_order
 def test_simulator_detects_acks_without_a_term() -> None:
     detected = 0
     for seed in range(10):
