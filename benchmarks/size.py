@@ -12,10 +12,10 @@ from pathlib import Path
 
 RESULTS = Path(__file__).with_name("results")
 
-READ_US, WRITE_US, LOGIN_US = 90, 396, 63_000
+READ_US, WRITE_US, LOGIN_US = 220, 890, 80_000
 """CPU time of all nodes for a read or write through any of three nodes, and for a password login."""
 
-MIXED = 1.65
+MIXED = 1.5
 """Mixed reads and writes cost more than each alone, because fewer writes share a sync."""
 
 BUSY = 0.5
