@@ -16,7 +16,7 @@ from typing import Any
 
 from cryptography import x509
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount
+from support.harness.mounted import Mounted, build_mount
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
@@ -53,7 +53,7 @@ async def mount_ca(folder: Path) -> Mounted:
     key = random_bytes(32)
     await store.barrier.keyring.initialize(key)
     store.barrier.unseal(key)
-    pki = Mounted(store, ENGINE, a_mount("pki"), clock)
+    pki = Mounted(store, ENGINE, build_mount("pki"), clock)
     await pki.request("update", "root/generate/internal", {"common_name": "Root", "key_type": "ec", "ttl": "700h"})
     await pki.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
     return pki

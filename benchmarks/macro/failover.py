@@ -12,7 +12,7 @@ from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
-from support.harness.clusters.cluster import Node, Unanswered
+from support.harness.clusters.cluster import Node, NoResponse
 
 from benchmarks import results
 from benchmarks.macro.peers import OURS, THEIRS, Peer, running_peer
@@ -33,7 +33,7 @@ def write_until_acknowledged(peer: Peer, node: Node, deadline: float) -> None:
                 == 200
             ):
                 return
-        except Unanswered:
+        except NoResponse:
             continue
     raise SystemExit(f"{peer.name}: no write was acknowledged within {SECONDS_MAX:.0f} s")
 

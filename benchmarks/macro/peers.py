@@ -187,7 +187,7 @@ def running_peer(
             for node in cluster:
                 node.environment |= environment
         try:
-            cluster.found()
+            cluster.bootstrap()
             peer = Peer(name, cluster, ports)
             peer.provision()
             yield peer

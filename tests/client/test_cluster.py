@@ -35,7 +35,7 @@ def cluster(tmp_path_factory):
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 4 * WATCHERS), limits[1]))
     with contextlib.closing(TLSCluster(tmp_path_factory.mktemp("cluster"))) as cluster:
-        cluster.found()
+        cluster.bootstrap()
         cluster.root(cluster.leader(), "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         yield cluster
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)

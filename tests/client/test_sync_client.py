@@ -33,10 +33,10 @@ def client_of(vault: FakeVault, **settings: object) -> SyncClient:
 
 
 def test_request_has_the_configured_headers_and_a_json_body(vault: FakeVault) -> None:
-    vault.answer("PUT", "kv/a b", {"data": {}})
+    vault.add_response("PUT", "kv/a b", {"data": {}})
     client = client_of(vault, namespace="/team/", wrap_ttl="1m0s", headers=(("Foo", "1"),))
     client.call("PUT", "/kv/a b/", {"k": "<é>"})
-    request = vault.asked[0]
+    request = vault.requests[0]
     assert request.path == "kv/a b"
     assert request.json == {"k": "<é>"}
     assert b"\\u003c" in request.body
@@ -48,13 +48,13 @@ def test_request_has_the_configured_headers_and_a_json_body(vault: FakeVault) ->
 
 
 def test_patch_is_sent_as_a_json_merge_patch(vault: FakeVault) -> None:
-    vault.answer("PATCH", "kv/a", {})
+    vault.add_response("PATCH", "kv/a", {})
     client_of(vault).call("PATCH", "kv/a", {"k": None})
-    assert vault.asked[0].headers["Content-Type"] == "application/merge-patch+json"
+    assert vault.requests[0].headers["Content-Type"] == "application/merge-patch+json"
 
 
 def test_error_text_matches_vault(vault: FakeVault) -> None:
-    vault.answer("GET", "kv/a", {"errors": ["one", "two"]}, status=400)
+    vault.add_response("GET", "kv/a", {"errors": ["one", "two"]}, status=400)
     with pytest.raises(APIError) as failed:
         client_of(vault).call("GET", "kv/a")
     assert str(failed.value) == (
@@ -65,14 +65,14 @@ def test_error_text_matches_vault(vault: FakeVault) -> None:
 
 def test_error_response_with_only_warnings_is_reported(vault: FakeVault) -> None:
     """Vault responds this way to `vault write secret/a` on a KV v2 mount."""
-    vault.answer("PUT", "secret/a", {"data": None, "warnings": ["Use 'vault kv put'."]}, status=404)
+    vault.add_response("PUT", "secret/a", {"data": None, "warnings": ["Use 'vault kv put'."]}, status=404)
     with pytest.raises(APIError) as failed:
         client_of(vault).call("PUT", "secret/a", {"k": 1})
     assert str(failed.value).endswith("Code: 404. Errors:\n\n* Use 'vault kv put'.")
 
 
 def test_error_text_includes_the_raw_body_and_the_namespace(vault: FakeVault) -> None:
-    vault.answer("GET", "kv/a", b"<html>", status=502)
+    vault.add_response("GET", "kv/a", b"<html>", status=502)
     with pytest.raises(APIError) as failed:
         client_of(vault, namespace="ns1").call("GET", "kv/a")
     assert f"Namespace: ns1/\nURL: GET {vault.address}/v1/kv/a\nCode: 502. Raw Message:\n\n<html>" in str(failed.value)
@@ -80,26 +80,26 @@ def test_error_text_includes_the_raw_body_and_the_namespace(vault: FakeVault) ->
 
 def test_redirect_is_followed_once_with_the_token_and_the_body(vault: FakeVault) -> None:
     with running_fake() as active:
-        active.answer("PUT", "kv/a", {"data": {"k": 1}})
-        vault.answer("PUT", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
+        active.add_response("PUT", "kv/a", {"data": {"k": 1}})
+        vault.add_response("PUT", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
         response = client_of(vault).call("PUT", "kv/a", {"x": 1})
         assert response.json() == {"data": {"k": 1}}
-        assert active.asked[0].headers["X-Vault-Token"] == "hvs.secret"
-        assert active.asked[0].json == {"x": 1}
+        assert active.requests[0].headers["X-Vault-Token"] == "hvs.secret"
+        assert active.requests[0].json == {"x": 1}
 
 
 def test_password_in_the_address_is_sent_to_that_server_and_never_shown(vault: FakeVault) -> None:
     address = vault.address.replace("://", "://ann:p%40ss@")
     with running_fake() as active:
-        vault.answer("GET", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
+        vault.add_response("GET", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
         client = SyncClient(Settings(address=address), "hvs.secret")
         with pytest.raises(APIError):
             client.call("GET", "kv/a")
-        assert "Authorization" not in active.asked[0].headers
-    assert vault.asked[0].headers["Authorization"] == "Basic YW5uOnBAc3M="
+        assert "Authorization" not in active.requests[0].headers
+    assert vault.requests[0].headers["Authorization"] == "Basic YW5uOnBAc3M="
     with pytest.raises(APIError) as refused:
         client.with_token("").call("GET", "x")
-    assert vault.asked[1].headers["Authorization"] == "Basic YW5uOnBAc3M="
+    assert vault.requests[1].headers["Authorization"] == "Basic YW5uOnBAc3M="
     with pytest.raises(SettingsInvalid) as invalid:
         SyncClient(Settings(address=f"{address}x"), "")
     for shown in (refused.value, invalid.value, client.settings.address, client.build("GET", "x").url):
@@ -108,22 +108,22 @@ def test_password_in_the_address_is_sent_to_that_server_and_never_shown(vault: F
 
 
 def test_redirect_loop_terminates(vault: FakeVault) -> None:
-    vault.answer("GET", "kv/a", status=307, Location="/v1/kv/a")
+    vault.add_response("GET", "kv/a", status=307, Location="/v1/kv/a")
     with pytest.raises(APIError, match="nothing was done: the server redirects to /v1/kv/a,") as failed:
         client_of(vault).call("GET", "kv/a")
-    assert (failed.value.status, len(vault.asked)) == (307, 2)
+    assert (failed.value.status, len(vault.requests)) == (307, 2)
 
 
 def test_redirects_can_be_disabled(vault: FakeVault) -> None:
-    vault.answer("GET", "kv/a", status=307, Location="/v1/kv/b")
+    vault.add_response("GET", "kv/a", status=307, Location="/v1/kv/b")
     with pytest.raises(APIError) as failed:
         client_of(vault, disable_redirects=True).call("GET", "kv/a")
-    assert (failed.value.status, len(vault.asked)) == (307, 1)
+    assert (failed.value.status, len(vault.requests)) == (307, 1)
 
 
 @pytest.mark.parametrize("location", ["file:///etc/passwd", "ftp://127.0.0.1/x", "http://[", "http://a:b/"])
 def test_invalid_redirect_is_rejected(vault: FakeVault, location: str) -> None:
-    vault.answer("GET", "kv/a", status=307, Location=location)
+    vault.add_response("GET", "kv/a", status=307, Location=location)
     with pytest.raises(ConnectionFailed, match="unusable redirect"):
         client_of(vault).call("GET", "kv/a")
 
@@ -136,9 +136,9 @@ def test_redirect_from_https_to_http_is_rejected() -> None:
 
 @pytest.mark.parametrize("status", [412, 429, 500, 502, 503])
 def test_retryable_status_is_retried_with_backoff(vault: FakeVault, status: int) -> None:
-    vault.answer("GET", "kv/a", {"errors": ["wait"]}, status=status)
-    vault.answer("GET", "kv/a", {"errors": ["wait"]}, status=status)
-    vault.answer("GET", "kv/a", {"data": {}})
+    vault.add_response("GET", "kv/a", {"errors": ["wait"]}, status=status)
+    vault.add_response("GET", "kv/a", {"errors": ["wait"]}, status=status)
+    vault.add_response("GET", "kv/a", {"data": {}})
     naps = Naps()
     client = SyncClient(Settings(address=vault.address, retries_max=2), "t", sleep=naps)
     assert client.call("GET", "kv/a").status == 200
@@ -147,17 +147,17 @@ def test_retryable_status_is_retried_with_backoff(vault: FakeVault, status: int)
 
 @pytest.mark.parametrize("status", [400, 403, 501])
 def test_permanent_error_is_not_retried(vault: FakeVault, status: int) -> None:
-    vault.answer("GET", "kv/a", {"errors": ["no"]}, status=status)
+    vault.add_response("GET", "kv/a", {"errors": ["no"]}, status=status)
     with pytest.raises(APIError):
         client_of(vault, retries_max=2).call("GET", "kv/a")
-    assert len(vault.asked) == 1
+    assert len(vault.requests) == 1
 
 
 def test_retries_are_disabled_by_default(vault: FakeVault) -> None:
-    vault.answer("GET", "kv/a", {"errors": ["sealed"]}, status=503)
+    vault.add_response("GET", "kv/a", {"errors": ["sealed"]}, status=503)
     with pytest.raises(APIError):
         client_of(vault).call("GET", "kv/a")
-    assert len(vault.asked) == 1
+    assert len(vault.requests) == 1
 
 
 def closed_port() -> int:
@@ -220,18 +220,18 @@ class UnixServer(socketserver.UnixStreamServer, ThreadingHTTPServer):
 def test_request_is_sent_over_a_unix_socket(tmp_path: Path) -> None:
     path = str(tmp_path / "vault.sock")
     with running_fake(UnixServer, server_address=path) as fake:
-        fake.answer("GET", "sys/health", {"sealed": False})
+        fake.add_response("GET", "sys/health", {"sealed": False})
         response = SyncClient(Settings(address=f"unix://{path}"), "t").call("GET", "sys/health")
         assert response.json() == {"sealed": False}
 
 
 def test_dry_run_sends_only_requests_that_are_exempt(vault: FakeVault) -> None:
-    vault.answer("GET", "a", {"data": {}})
+    vault.add_response("GET", "a", {"data": {}})
     client = SyncClient(Settings(address=vault.address), "hvs.secret", is_dry_run=True)
     client.call("GET", "a", ignore_dry_run=True)
     with pytest.raises(DryRun) as shown:
         client.call("PUT", "kv/$HOME/`x`", {"v": "it's"})
-    assert len(vault.asked) == 1
+    assert len(vault.requests) == 1
     text = format_curl_command(shown.value.request, "vault")
     assert text == (
         'curl -X PUT -H "X-Vault-Request: true" -H "X-Vault-Token: $(vault print token)" '
@@ -248,7 +248,7 @@ def test_shell_characters_in_headers_are_escaped(vault: FakeVault) -> None:
 
 @pytest.mark.parametrize("body", [b"not json", b"[1]", b"[" * 100_000, b'{"a":' + b"9" * 5000 + b"}"])
 def test_malformed_response_raises_response_invalid(vault: FakeVault, body: bytes) -> None:
-    vault.answer("GET", "a", body)
+    vault.add_response("GET", "a", body)
     with pytest.raises(ResponseInvalid):
         client_of(vault).call("GET", "a").json()
 
@@ -299,13 +299,13 @@ def test_unparsable_environment_variable_is_rejected(name: str) -> None:
 
 
 def test_request_is_sent_through_an_http_proxy(vault: FakeVault) -> None:
-    vault.answer("GET", "http://vault.invalid:1234/v1/kv/a", {"data": {"k": 1}})
+    vault.add_response("GET", "http://vault.invalid:1234/v1/kv/a", {"data": {"k": 1}})
     client = SyncClient(Settings(address="http://vault.invalid:1234", proxy=vault.address), "t")
     assert client.call("GET", "kv/a").json() == {"data": {"k": 1}}
 
 
 def test_reprs_contain_no_secret(vault: FakeVault) -> None:
-    vault.answer("GET", "a", {"data": {"k": "hidden"}})
+    vault.add_response("GET", "a", {"data": {"k": "hidden"}})
     client = client_of(vault)
     response = client.call("GET", "a")
     assert "hidden" not in repr(response)
@@ -337,7 +337,7 @@ def test_retry_delay_follows_retry_after(status: int, headers: dict[str, str], s
 
 
 def test_wrap_endpoint_gets_a_default_wrap_ttl(vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/wrapping/wrap", {"data": {}})
+    vault.add_response("PUT", "sys/wrapping/wrap", {"data": {}})
     client_of(vault).call("PUT", "sys/wrapping/wrap", {"a": "b"})
     client_of(vault, wrap_ttl="30s").call("PUT", "/sys/wrapping/wrap", {"a": "b"})
-    assert [request.headers["X-Vault-Wrap-TTL"] for request in vault.asked] == ["5m", "30s"]
+    assert [request.headers["X-Vault-Wrap-TTL"] for request in vault.requests] == ["5m", "30s"]

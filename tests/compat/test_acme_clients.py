@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, web
 from cryptography import x509
-from support.fakes.acme import Web, running_names
+from support.fakes.acme import FakeWebServer, running_dns
 from support.harness.clusters.cluster import SHAMIR, Cluster, Node, running_cluster
 from support.servers.hsms import running_hsm
 from support.servers.loopback import LoopbackServer
@@ -105,7 +105,7 @@ def list_root_requests(hsm):
 async def server(tmp_path, hsm):
     """Run three nodes with a CA that requires an external account binding, which `bind` creates."""
     generate_certificates(str(tmp_path / "tls"), [])
-    async with running_names() as (names, resolver):
+    async with running_dns() as (names, resolver):
         names.addresses = dict.fromkeys(NAMES, HOST)
         options = {} if hsm is None else hsm.cluster_options
         with running_cluster(tmp_path / "cluster", seal=SHAMIR, plan=(1, 1), **options) as cluster:
@@ -184,7 +184,7 @@ async def test_certbot_obtains_a_certificate_with_external_account_binding(serve
 async def play(server, folder: Path, *command: str | Path) -> x509.Certificate:
     """Run a client, and publish the challenge responses that it requests."""
     process = await asyncio.create_subprocess_exec(*command, stdin=-1, stdout=-1, stderr=-2, env=environment(folder))
-    site, log = Web(), []
+    site, log = FakeWebServer(), []
     async with LoopbackServer(site.serve, 80, HOST):
         while (line := (await process.stdout.readline()).decode()) not in {"done\n", ""}:
             if not line.startswith("prove "):

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.namespaces import with_small_cache
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import DEV_COMMAND, ROOT_TOKEN, clean_environment, running_dev
@@ -167,7 +167,7 @@ def elections(cluster: Cluster) -> int:
 @pytest.mark.parametrize("area", ["acl", "audit", "kv2", "sys-misc", "tokens", "transit"])
 def test_recorded_responses_match_with_workers(area: str, tmp_path: Path) -> None:
     with running_cluster(
-        tmp_path, 1, SHAMIR, 'audit_file_dirs = ["/tmp"]', plan=(1, 1), binary=only_workers(tmp_path)
+        tmp_path, 1, SHAMIR, 'audit_file_dirs = ["/tmp"]', plan=(1, 1), binary=write_workers_only_command(tmp_path)
     ) as cluster:
         as_development(cluster)
         cluster.wait(lambda: len(workers(cluster["n0"])) == 2, "two workers serve")

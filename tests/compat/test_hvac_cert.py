@@ -39,15 +39,15 @@ def write(issued: trustme.LeafCert, path: Path) -> tuple[str, str]:
 @pytest.mark.integration
 @pytest.mark.timeout(120)
 def test_client_certificate_logs_in_and_renews(tmp_path: Path) -> None:
-    authority = trustme.CA()
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
-    write(authority.issue_cert("127.0.0.1"), tmp_path / "server")
+    ca = trustme.CA()
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
+    write(ca.issue_cert("127.0.0.1"), tmp_path / "server")
     clients = trustme.CA()
     ann = write(clients.create_child_ca().issue_cert("ann.example", common_name="ann"), tmp_path / "ann")
     eve = write(trustme.CA().issue_cert("eve.example", common_name="eve"), tmp_path / "eve")
     cluster = TLSCluster(tmp_path, count=2)
     try:
-        cluster.found()
+        cluster.bootstrap()
         root = hvac.Client(url=cluster.leader().address, token=cluster.token)
         root.sys.enable_auth_method("cert")
         role = {"certificate": clients.cert_pem.bytes().decode(), "token_policies": ["dev"], "token_ttl": "10m"}

@@ -79,7 +79,7 @@ def test_hvac_configures_github_auth_and_logs_in(
 def aws() -> Iterator[Moto]:
     """Provide a fake AWS that verifies signatures."""
     with running_moto() as moto:
-        moto.demand_signatures()
+        moto.require_signatures()
         yield moto
 
 

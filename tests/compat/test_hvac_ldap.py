@@ -17,7 +17,7 @@ def ldap(root: hvac.Client, unique: Callable[[str], str], slapd: Directory) -> I
     root.auth.ldap.configure(
         url=slapd.url,
         starttls=True,
-        certificate=slapd.authority,
+        certificate=slapd.ca_pem,
         binddn=ADMIN,
         bindpass=ADMIN_PASSWORD,
         userdn=PEOPLE,

@@ -31,7 +31,7 @@ async def test_every_hvac_call_of_the_ldap_engine_succeeds(root, unique, slapd):
 
 async def test_the_manual_runs_as_printed(slapd, tmp_path):
     tree = await create_managed_tree(slapd)
-    (tmp_path / "ldap-ca.pem").write_text(slapd.authority)
+    (tmp_path / "ldap-ca.pem").write_text(slapd.ca_pem)
     (tmp_path / "ldap-password").write_text(MANAGER_PASSWORD)
     variables = Step(f"LDAP_URL={slapd.tls_url} BASE={tree.base}\n")
     run_on_dev_server([variables, *read_steps(PROJECT / "docs/reference/engines/ldap.md")], tmp_path)

@@ -65,11 +65,13 @@ def new_key(path: Path, kind: str) -> str:
     return path.with_name(path.name + ".pub").read_text()
 
 
-@pytest.mark.parametrize("authority", ["ed25519", "ec", "ssh-rsa"])
+@pytest.mark.parametrize("ca_key_type", ["ed25519", "ec", "ssh-rsa"])
 @pytest.mark.parametrize("kind", ["ed25519", "ecdsa", "rsa"])
-def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, authority: str, kind: str) -> None:
-    write("config/ca", generate_signing_key=True, key_type=authority, key_bits=2048 if authority == "ssh-rsa" else 0)
-    signers = ("default", "rsa-sha2-512") if authority == "ssh-rsa" else ("default",)
+def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, ca_key_type: str, kind: str) -> None:
+    write(
+        "config/ca", generate_signing_key=True, key_type=ca_key_type, key_bits=2048 if ca_key_type == "ssh-rsa" else 0
+    )
+    signers = ("default", "rsa-sha2-512") if ca_key_type == "ssh-rsa" else ("default",)
     public = new_key(folder / "key", kind)
     for signer in signers:
         write(
@@ -91,7 +93,7 @@ def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, auth
         assert re.search(r"Critical Options: \n\s+force-command /bin/date\n\s+verify-required\n", text)
         assert "permit-pty" in text
         assert "login@example.com UNKNOWN OPTION" in text
-        if authority == "ssh-rsa":
+        if ca_key_type == "ssh-rsa":
             assert f"(using {'rsa-sha2-256' if signer == 'default' else signer})" in text
 
 

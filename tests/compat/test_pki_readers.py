@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.pki import ENGINE
 from strongroom_node.sdk.crypto.certificates import encode_der
@@ -88,7 +88,7 @@ async def make(folder: Path) -> None:
     """Issue and revoke certificates, and write all results in DER."""
     source, clock = random.Random(17), FakeClock(int(time.time()))
     store = await open_memory(clock)
-    pki = Mounted(store, ENGINE, a_mount("pki"), clock)
+    pki = Mounted(store, ENGINE, build_mount("pki"), clock)
     await pki.request("update", "root/generate/internal", {"common_name": "R", "key_type": "ec", "ttl": "700h"})
     issuer = x509.load_der_x509_certificate((await pki.request("read", "ca")).raw.body)
     for number in range(CERTIFICATES):

@@ -19,7 +19,7 @@ from typing import ClassVar
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from cryptography import x509
-from support.samples.certificates import SERVER, Authority
+from support.samples.certificates import SERVER, SampleCA
 from support.servers.databases.postgres import running_postgres
 from support.servers.pods import GATEWAY, Manifests, Pod, make_network
 
@@ -49,8 +49,8 @@ class API(BaseHTTPRequestHandler):
         pass
 
 
-def serve_api(authority, folder):
-    issued = authority.issue("kubernetes", names=[x509.IPAddress(ip_address(GATEWAY))], usages=(SERVER,))
+def serve_api(ca, folder):
+    issued = ca.issue("kubernetes", names=[x509.IPAddress(ip_address(GATEWAY))], usages=(SERVER,))
     (folder / "api.pem").write_text(issued.pem + issued.key_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "api.pem")
@@ -186,20 +186,20 @@ def play(manifests, image, folder, before):
 def main():
     image, folder = map(Path, sys.argv[1:])
     make_network()
-    authority = Authority(now=time.time())
-    serve_api(authority, folder)
+    ca = SampleCA(now=time.time())
+    serve_api(ca, folder)
     names = [*map(x509.DNSName, NAMES), x509.IPAddress(ip_address("127.0.0.1"))]
-    issued = authority.issue("vault", names=names, usages=(SERVER,))
+    issued = ca.issue("vault", names=names, usages=(SERVER,))
     with running_postgres(listen_addresses="*") as database:
         with (database.home / "data/pg_hba.conf").open("a") as rules:
             rules.write(f"host all all {GATEWAY}/24 scram-sha-256\n")
         database.stop()
         database.start()
         secrets = {
-            "vault-tls": {"tls.crt": issued.pem, "tls.key": issued.key_pem, "ca.crt": authority.pem},
+            "vault-tls": {"tls.crt": issued.pem, "tls.key": issued.key_pem, "ca.crt": ca.pem},
             "vault-database": {"url": database.url.replace("127.0.0.1", GATEWAY)},
             "vault-keys": {"seal-key": "ab" * 32, "admin-password": ADMIN_PASSWORD},
-            "account": {"token": "of-the-pod", "ca.crt": authority.pem, "namespace": "default"},
+            "account": {"token": "of-the-pod", "ca.crt": ca.pem, "namespace": "default"},
         }
         service = {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": str(API_PORT)}
         before = json.loads((folder / "environment.json").read_text()) | service

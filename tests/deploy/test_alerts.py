@@ -4,7 +4,7 @@ import json
 import signal
 
 import pytest
-from support.harness.clusters.monitored import MONITORING, Prometheus, WatchedNodes, make_credentials, small_disk
+from support.harness.clusters.monitored import MONITORING, MonitoredNodes, Prometheus, make_credentials, small_disk
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import free_port, stop
 
@@ -18,7 +18,7 @@ def database():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, database):
-    nodes = WatchedNodes(tmp_path, days=5, more="telemetry { disable_hostname = true }\n")
+    nodes = MonitoredNodes(tmp_path, days=5, more="telemetry { disable_hostname = true }\n")
     prometheus = None
 
     def see(*wanted, seconds=60):
@@ -28,7 +28,7 @@ def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, d
             raise AssertionError(f"wanted {wanted}, and there are {prometheus.alerts}") from None
 
     try:
-        nodes.found()
+        nodes.bootstrap()
         prometheus = Prometheus(nodes, tmp_path)
         see("StrongroomBackupMissing", "StrongroomCertificateEnds")
 

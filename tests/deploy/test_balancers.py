@@ -113,7 +113,7 @@ def test_a_rolling_restart_fails_no_request(tmp_path, make):
     port = free_port()
     process = None
     try:
-        nodes.found()
+        nodes.bootstrap()
         balancer_package, command, check = make(nodes, tmp_path, port)
         done = subprocess.run(check, env=balancer_package.environment, check=False, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr

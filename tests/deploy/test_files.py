@@ -90,7 +90,7 @@ def test_shipped_stanzas_leave_a_cluster_with_unseal_keys_intact(tmp_path):
     stanzas = INITIALIZE.read_text().replace("/vault/logs", str(tmp_path))
     with closing(Cluster(tmp_path, 1, seal="", plan=(1, 1), environment={"SEAL_KEY": "ab" * 32})) as cluster:
         (node,) = cluster
-        cluster.found()
+        cluster.bootstrap()
         cluster.stop(node)
         node.extra = stanzas
         cluster.start(node)

@@ -15,7 +15,7 @@ import pytest
 from drills.clocks import prepare
 from drills.stage import Drill, Skipped
 from support.harness.clusters.cluster import Cluster
-from support.harness.clusters.monitored import Prometheus, WatchedNodes, make_credentials, small_disk
+from support.harness.clusters.monitored import MonitoredNodes, Prometheus, make_credentials, small_disk
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, free_port, stop
 from support.servers.transit_server import running_transit_server
@@ -39,7 +39,7 @@ telemetry {{
 """
 
 
-class AgingNodes(WatchedNodes):
+class AgingNodes(MonitoredNodes):
     """Nodes whose clocks a test can advance by hours."""
 
     def __init__(self, folder, more):
@@ -125,7 +125,7 @@ def watched(tmp_path, keys):
         pytest.skip(f"NOT TESTED: {reason}")
     prometheus = None
     try:
-        nodes.found()
+        nodes.bootstrap()
         prometheus = Prometheus(nodes, tmp_path)
         nodes.eventually(lambda: prometheus.has("vault_core_active == 1"), "Prometheus looks")
         yield nodes, prometheus

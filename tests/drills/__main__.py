@@ -44,7 +44,7 @@ async def run_drill(
     drill = Drill(cluster, times, log=log, database=database, closing=closing, **options)
     try:
         plan.prepare(drill)
-        await asyncio.to_thread(cluster.found)
+        await asyncio.to_thread(cluster.bootstrap)
         await plan.run(drill)
     except Skipped:
         raise

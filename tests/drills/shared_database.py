@@ -10,7 +10,7 @@ from drills.stage import REST_SECONDS, Drill, Plan
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.databases.mysql_server import MySQLServer
 from support.servers.databases.postgres import Postgres
-from support.servers.databases.standby import Standby, standby_of
+from support.servers.databases.standby import Standby, running_standby
 
 STANDBYS: dict[int, Standby] = {}
 """The standby servers, by the port of their primary."""
@@ -80,7 +80,7 @@ async def wipe_all(drill: Drill) -> None:
 def prepare_standby(drill: Drill) -> None:
     """Add a synchronous standby to the database, and give the nodes both addresses."""
     assert isinstance(drill.cluster, DatabaseCluster)
-    standby = drill.closing.enter_context(standby_of(get_database(drill)))
+    standby = drill.closing.enter_context(running_standby(get_database(drill)))
     STANDBYS[get_database(drill).port] = standby
     drill.cluster.url = drill.cluster.url.replace(
         get_database(drill).address, f"{get_database(drill).address},{standby.address}"

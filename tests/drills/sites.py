@@ -21,7 +21,7 @@ def link_second_site(drill: Drill) -> Sites:
     sites = Sites(drill.cluster, west)
     for resource in (west, *sites.relays.values()):
         drill.closing.callback(resource.close)
-    west.found()
+    west.bootstrap()
     sites.link()
     return sites
 

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Unanswered, running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, NoResponse, running_cluster
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.servers.released import unpack
 from support.servers.server import BINARY, clean_environment
 
@@ -54,7 +54,7 @@ def approve(node, response, approver):
 def unwrap(node, token):
     try:
         return node.request("POST", "sys/wrapping/unwrap", None, token, seconds=60).status
-    except Unanswered:
+    except NoResponse:
         return 503
 
 
@@ -107,7 +107,7 @@ def test_waiting_command_continues_through_a_failover(tmp_path):
 
 
 def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):
-    with running_cluster(tmp_path, count=2, seal=SHAMIR, binary=only_workers(tmp_path)) as cluster:
+    with running_cluster(tmp_path, count=2, seal=SHAMIR, binary=write_workers_only_command(tmp_path)) as cluster:
         wait_for_format(cluster)
         requester, approver = set_up(cluster, OPEN)
         cluster.root(cluster.leader(), "POST", "kv/data/x", {"data": {"k": "v"}})
@@ -124,7 +124,7 @@ def test_policy_that_an_older_release_stored_denies_during_the_upgrade_and_is_en
     (tmp_path / "released").mkdir()
     with closing(Cluster(tmp_path / "cluster", 3, binary=unpack(tmp_path / "released", "64e7ff1"))) as cluster:
         cluster.patience = 120
-        cluster.found()
+        cluster.bootstrap()
         requester, approver = set_up(cluster)
         cluster.root(cluster.leader(), "POST", "kv/data/x", {"data": {"k": "v"}})
         cluster.binary = BINARY

@@ -6,7 +6,7 @@ import pytest
 from support.harness.clients.subscriber import subscribe
 from support.harness.clusters.cluster import running_cluster
 from support.harness.clusters.tls_cluster import running_tls_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.suites.event_suite import check_events
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
@@ -20,7 +20,7 @@ async def test_subscribers_resume_under_500_writes_per_second(tmp_path):
 
 
 async def test_subscribers_resume_through_workers(tmp_path):
-    with running_cluster(tmp_path, binary=only_workers(tmp_path)) as cluster:
+    with running_cluster(tmp_path, binary=write_workers_only_command(tmp_path)) as cluster:
         cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
         await check_events(cluster, rate=100, writes=200)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Self
 
 import pytest
-from support.harness.clusters.cluster import Cluster, Node, Unanswered
+from support.harness.clusters.cluster import Cluster, Node, NoResponse
 from support.harness.faults.tiny_disk import tiny_disks
 
 WRITERS = 6
@@ -71,7 +71,7 @@ class Load:
 
 
 def prepare(cluster: Cluster) -> None:
-    cluster.found()
+    cluster.bootstrap()
     cluster.root(cluster["n0"], "POST", "sys/mounts/full", {"type": "kv", "options": {"version": "2"}})
     cluster.wait(lambda: all(_succeeds(cluster, node, "GET", "full/config") for node in cluster), "the mount is known")
 
@@ -79,7 +79,7 @@ def prepare(cluster: Cluster) -> None:
 def _succeeds(cluster: Cluster, node: Node, method: str, path: str, body: object = None) -> bool:
     try:
         return node.request(method, path, body, cluster.token, seconds=20).status < 300
-    except Unanswered:
+    except NoResponse:
         return False
 
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.clusters.cluster import running_cluster
-from support.harness.clusters.workers import only_workers
+from support.harness.clusters.workers import write_workers_only_command
 
 from strongroom_node.core.hold import TakeoverState
 
@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 def test_takeover_hold_applies_on_every_node_until_a_standby_forwards_the_activation(tmp_path):
-    options = {"extra": "raw_storage_endpoint = true", "binary": only_workers(tmp_path)}
+    options = {"extra": "raw_storage_endpoint = true", "binary": write_workers_only_command(tmp_path)}
     with running_rabbitmq() as rabbitmq, running_cluster(tmp_path, **options) as cluster:
         leader = cluster.leader()
         state = base64.b64encode(msgspec.msgpack.encode(TakeoverState(1.0))).decode()

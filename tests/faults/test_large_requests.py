@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.harness.clusters.cluster import PATIENT, running_cluster
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.engines import registry as engine_registry
 
@@ -89,7 +89,7 @@ def test_large_requests_do_not_cause_a_leader_election(tmp_path: Path) -> None:
 
 def list_largest_requests():
     """Yield the path and body of each engine's most expensive requests that are within the limits."""
-    root = Authority(now=time.time())
+    root = SampleCA(now=time.time())
     leaf = root.issue(key=rsa.generate_private_key(65537, 4096))
     names = [f"host-{number}.team-989.example.com" for number in range(99)]
     globs = [f"*.team-{number}.example.*" for number in range(990)]
@@ -101,7 +101,7 @@ def list_largest_requests():
     for _ in range(3):
         yield (
             "pki/issuers/import/bundle",
-            {"pem_bundle": "".join(Authority("Child", root, time.time()).pem for _ in range(64))},
+            {"pem_bundle": "".join(SampleCA("Child", root, time.time()).pem for _ in range(64))},
         )
 
     yield "ssh/config/ca", {"private_key": leaf.key_pem, "public_key": format_ssh_key(leaf.key)}

@@ -49,7 +49,7 @@ def cluster(request, tmp_path, stack):
         cluster.unseal(node)
 
     cluster.initialise = initialise
-    cluster.found()
+    cluster.bootstrap()
     leader = cluster.leader()
     cluster.wait(lambda: len(cluster.root(leader, "GET", "sys/ha-status").body["nodes"]) == 3, "all nodes are known")
     cluster.root(leader, "POST", "sys/mounts/kv", {"type": "kv"})
@@ -113,7 +113,7 @@ def test_every_node_and_a_snapshot_open_with_the_new_seal(cluster, stack, tmp_pa
     cluster.close()
     fresh = stack.enter_context(closing(Cluster(tmp_path / "fresh", 1, environment=PATIENT)))
     fresh.seal = cluster.seal
-    fresh.found()
+    fresh.bootstrap()
     run_cli(fresh, fresh["n0"], "raft", "snapshot", "restore", "-force", snapshot)
     fresh.token = cluster.token
     assert_serves_secret(fresh, fresh["n0"])

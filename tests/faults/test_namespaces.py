@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from support.harness.clusters.cluster import running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.suites.namespace_suite import check_namespaces
 
 
@@ -45,6 +45,6 @@ def test_namespaces_work_on_every_node_and_survive_a_leader_failure(tmp_path: Pa
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_namespaces_survive_a_restore_and_a_failover_through_workers(tmp_path: Path) -> None:
-    with running_cluster(tmp_path, binary=only_workers(tmp_path)) as cluster:
+    with running_cluster(tmp_path, binary=write_workers_only_command(tmp_path)) as cluster:
         cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
         check_namespaces(cluster)

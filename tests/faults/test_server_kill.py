@@ -7,7 +7,7 @@ from pathlib import Path
 
 import hvac
 import pytest
-from support.servers.server import Server, ended_within, running_production
+from support.servers.server import Server, exits_within, running_production
 
 pytestmark = pytest.mark.integration
 
@@ -36,7 +36,7 @@ class Load:
         server.process.kill()
         for thread in threads:
             thread.join(30)
-        assert ended_within(server.process, 10)
+        assert exits_within(server.process, 10)
         assert not [status for status in self.unexpected if status >= 500]
 
     def write(self, writer: int) -> None:
@@ -66,7 +66,7 @@ def unseal_server(server: Server, share: str) -> None:
     for _ in range(UNSEALED_SECONDS_MAX * 20):
         if client.sys.read_health_status(method="HEAD").status_code == 200:
             break
-        assert not ended_within(server.process, 0.05)
+        assert not exits_within(server.process, 0.05)
     client.adapter.close()
 
 

@@ -58,7 +58,7 @@ class StolenKeys:
         self.thief.learn(stolen_records)
         self.root_key = barrier.keys.root_key()
         self.batch_key = barrier.view("token/").get("batch-key")
-        self.authorities = msgpack.decode(barrier.view("core/raft/").get("authorities"), type=list[StoredCA])
+        self.cas = msgpack.decode(barrier.view("core/raft/").get("authorities"), type=list[StoredCA])
         barrier.seal()
         backend.close()
 
@@ -88,10 +88,10 @@ class StolenKeys:
     def _send_as_member(self, node: Node, name: str, header: dict[str, str], payload: bytes) -> bool:
         """Return whether a member responds, and check that the response has no payload."""
 
-        async def send(authority: StoredCA) -> bool:
-            trusted = b"".join(each.certificate for each in self.authorities)
+        async def send(ca: StoredCA) -> bool:
+            trusted = b"".join(each.certificate for each in self.cas)
             credentials = issue_node_certificate(
-                ClusterCA(authority.certificate, SecretBytes(authority.key)), name, time.time(), other_ca=trusted
+                ClusterCA(ca.certificate, SecretBytes(ca.key)), name, time.time(), other_ca=trusted
             )
             sender = ForwardSender(credentials)
             try:
@@ -105,7 +105,7 @@ class StolenKeys:
             finally:
                 await sender.close()
 
-        return any(asyncio.run(send(authority)) for authority in self.authorities)
+        return any(asyncio.run(send(ca)) for ca in self.cas)
 
     def may_join(self, node: Node) -> bool:
         """Return whether the stolen root key solves the join challenge."""
@@ -198,7 +198,7 @@ def test_stolen_member_keys_grant_no_access_after_remove_rotate_and_rekey(tmp_pa
         for node in others:
             cluster.wait(
                 lambda node=node: not stolen.is_certificate_accepted(node, others[0].name),
-                "the old authority has ended",
+                "the old CA is retired",
             )
             for name in (*cluster.nodes, "thief"):
                 assert not stolen.is_certificate_accepted(node, name)

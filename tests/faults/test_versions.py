@@ -31,7 +31,7 @@ def cluster(tmp_path: Path, released: Path) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path / "cluster", 1, binary=released)
     cluster.patience = 120
     try:
-        cluster.found()
+        cluster.bootstrap()
         cluster.root(cluster["n0"], "POST", "sys/mounts/kv", {"type": "kv"})
         yield cluster
     finally:
@@ -121,7 +121,7 @@ def test_first_release_rejects_a_snapshot_of_a_newer_format(cluster: Cluster, re
     _, archive = request_snapshot(cluster, "GET")
     other = Cluster(tmp_path / "other", 1, binary=released)
     try:
-        other.found()
+        other.bootstrap()
         status, body = request_snapshot(other, "POST", archive)
     finally:
         other.close()

@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from support.suites.spellings import World, running_world
+from support.suites.spellings import SpellingChecker, running_checker
 
 PAIRS = 100_000
 """The number of pairs of policies and requests; about 90 seconds of CPU time."""
@@ -17,5 +17,5 @@ PARTS = 8
 async def test_no_spelling_of_a_request_gains_more_access_than_another(_part):
     """A failure names its seed, which `World.check` repeats."""
     start = random.randrange(1 << 40)
-    async with running_world() as node:
-        World(node.core).check_all(range(start, start + PAIRS // PARTS))
+    async with running_checker() as node:
+        SpellingChecker(node.core).check_all(range(start, start + PAIRS // PARTS))

@@ -11,7 +11,7 @@ from pkcs11 import Attribute, KeyType
 from pkcs11.util.ec import encode_named_curve_parameters
 from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.sites import DR, running_sites
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.node import running_node
 from support.servers.softhsm import PIN, running_softhsm
 from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, register
@@ -106,7 +106,7 @@ class TestSoftHSM(ExternalKeySuite):
 def test_workers_of_standbys_and_of_a_secondary_sign_through_a_failover(hsm, tmp_path):
     options = {
         "extra": f'pkcs11_libraries {{\n  softhsm = "{hsm.softhsm.library}"\n}}\n',
-        "binary": only_workers(tmp_path),
+        "binary": write_workers_only_command(tmp_path),
         "environment": {**PATIENT, "SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")},
     }
     east, west = Cluster(tmp_path / "east", 3, **options), Cluster(tmp_path / "west", 1, **options)

@@ -14,13 +14,13 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID, NameOID
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 from support.samples.csrs import build_csr
 from support.samples.lax_der import CA_VARIANTS, CSR_VARIANTS, build_ca, build_lax_csr
 from support.samples.pki import create_issuer, set_up_mount
 from support.servers.conda import find_program
 from support.servers.server import running_dev
-from support.suites.pki_peer import NAMES, Peer, random_request, random_role, some
+from support.suites.pki_peer import NAMES, Peer, pick_some, random_request, random_role
 
 from strongroom_node.engines.pki import ENGINE
 from strongroom_node.sdk.errors import RequestError
@@ -63,14 +63,17 @@ def without(fields, names):
 
 def random_subject(random):
     fields = ("organization", "ou", "locality", "province", "street_address", "postal_code")
-    return {"country": some(random, ["DE", "AT"]), **{name: some(random, SUBJECT_VALUES, 3) for name in fields}}
+    return {
+        "country": pick_some(random, ["DE", "AT"]),
+        **{name: pick_some(random, SUBJECT_VALUES, 3) for name in fields},
+    }
 
 
 def random_usages(random):
     return {
-        "key_usage": some(random, USAGES, 3),
-        "ext_key_usage": some(random, EXTENDED_USAGES, 3),
-        "ext_key_usage_oids": some(random, ["1.2.3.4", "1.2.3"]),
+        "key_usage": pick_some(random, USAGES, 3),
+        "ext_key_usage": pick_some(random, EXTENDED_USAGES, 3),
+        "ext_key_usage_oids": pick_some(random, ["1.2.3.4", "1.2.3"]),
     }
 
 
@@ -83,20 +86,22 @@ def random_full_role(random):
     return role | {
         "key_type": "ec",
         "not_before_duration": random.choice([0, 30, 3600]),
-        "policy_identifiers": some(random, ["1.2.3.5", "2.23.140.1.2.1"]),
+        "policy_identifiers": pick_some(random, ["1.2.3.5", "2.23.140.1.2.1"]),
         "serial_number_source": random.choice(["json", "json-csr"]),
     }
 
 
 def random_csr(random, names, extensions=()):
-    sans = [x509.RFC822Name(name) if "@" in name else x509.DNSName(name) for name in some(random, PLAIN_NAMES, 3)]
-    sans += some(random, [x509.IPAddress(ip_address("10.0.0.1")), x509.UniformResourceIdentifier("spiffe://x/y")], 1)
-    sans += some(random, [x509.RegisteredID(x509.ObjectIdentifier("1.2.3.4.5.5"))], 1)
-    attributes = some(random, [(NameOID.ORGANIZATION_NAME, "CSR"), (NameOID.SERIAL_NUMBER, "77")])
-    attributes += some(random, [(NameOID.USER_ID, "ann")], 1)
+    sans = [x509.RFC822Name(name) if "@" in name else x509.DNSName(name) for name in pick_some(random, PLAIN_NAMES, 3)]
+    sans += pick_some(
+        random, [x509.IPAddress(ip_address("10.0.0.1")), x509.UniformResourceIdentifier("spiffe://x/y")], 1
+    )
+    sans += pick_some(random, [x509.RegisteredID(x509.ObjectIdentifier("1.2.3.4.5.5"))], 1)
+    attributes = pick_some(random, [(NameOID.ORGANIZATION_NAME, "CSR"), (NameOID.SERIAL_NUMBER, "77")])
+    attributes += pick_some(random, [(NameOID.USER_ID, "ann")], 1)
     # A subject that has only the attributes that the CA would write keeps its encoding here; this one has another.
     attributes.append((NameOID.TITLE, "T"))
-    extensions = some(random, [x509.ExtendedKeyUsage([x509.OID_CODE_SIGNING]), *extensions], 3)
+    extensions = pick_some(random, [x509.ExtendedKeyUsage([x509.OID_CODE_SIGNING]), *extensions], 3)
     return build_csr(random.choice(names), sans, attributes=dict(attributes), extensions=extensions)
 
 
@@ -111,9 +116,11 @@ def random_leaf_request(random):
     request |= random_validity(random) if random.random() < 0.4 else {}
     request["other_sans"] = request.get("other_sans", [])[:1]  # Vault writes several in random order
     if random.random() < 0.3:
-        request["ip_sans"] = some(random, ["::ffff:10.1.2.3", "10.0.0.1", "2001:DB8::1"])
+        request["ip_sans"] = pick_some(random, ["::ffff:10.1.2.3", "10.0.0.1", "2001:DB8::1"])
     if random.random() < 0.3:
-        request["uri_sans"] = some(random, ["spiffe://x/y", "urn:a:b", "http://[::1]/", "http://[::1", "http://a:b/"])
+        request["uri_sans"] = pick_some(
+            random, ["spiffe://x/y", "urn:a:b", "http://[::1]/", "http://[::1", "http://a:b/"]
+        )
     path = random.choice(["issue/r", "issue/r", "sign/r", "sign-verbatim/r"])
     if path == "sign/r":
         request["csr"] = random_csr(random, names)
@@ -126,8 +133,8 @@ def random_leaf_request(random):
 
 def random_ca_request(random):
     request = {"common_name": random.choice(["Issuing CA", "ca", "ca.example.com", "my_ca"]), **random_subject(random)}
-    request |= random_validity(random) | {"key_usage": some(random, ["DigitalSignature", "CertSign", "CRLSign"])}
-    request |= {"alt_names": ",".join(some(random, PLAIN_NAMES)), "exclude_cn_from_sans": random.random() < 0.3}
+    request |= random_validity(random) | {"key_usage": pick_some(random, ["DigitalSignature", "CertSign", "CRLSign"])}
+    request |= {"alt_names": ",".join(pick_some(random, PLAIN_NAMES)), "exclude_cn_from_sans": random.random() < 0.3}
     request |= {"not_before_duration": random.choice([30, 600]), "serial_number": random.choice(["", "12"])}
     path = random.choice(["root/sign-intermediate"] * 8 + ["root/generate/internal", "intermediate/generate/internal"])
     if path == "intermediate/generate/internal":
@@ -137,8 +144,8 @@ def random_ca_request(random):
         extensions = [x509.NameConstraints([x509.DNSName("example.com")], [x509.DNSName("x.example.com")])]
         extensions.append(x509.KeyUsage(True, *[False] * 4, True, *[False] * 3))
         return path, request | {"use_csr_values": True, "csr": random_csr(random, ["CA", "ca.test"], extensions)}
-    for kind in some(random, ["permitted", "excluded"]):
-        request |= {f"{kind}_{suffix}": some(random, values) for suffix, values in CONSTRAINTS.items()}
+    for kind in pick_some(random, ["permitted", "excluded"]):
+        request |= {f"{kind}_{suffix}": pick_some(random, values) for suffix, values in CONSTRAINTS.items()}
     if path == "root/generate/internal":
         return path, request | {"key_type": "ec"}
     return path, request | {"csr": random_csr(random, ["CA"]), "enforce_leaf_not_after_behavior": random.random() < 0.3}
@@ -196,7 +203,7 @@ async def pair(vault):
     mount, clock = f"pki-{time.monotonic_ns()}", FakeClock(time.time())
     assert vault.write(f"sys/mounts/{mount}", {"type": "pki"})[1] is None
     store = await open_memory(clock)
-    yield Pair(vault, mount, Mounted(store, ENGINE, a_mount("pki"), clock))
+    yield Pair(vault, mount, Mounted(store, ENGINE, build_mount("pki"), clock))
     await store.close()
 
 

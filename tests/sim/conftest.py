@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 
 import pytest
-from support.harness.simulated import real_world_after
+from support.harness.simulated import restoring_real_clock
 
 
 @pytest.fixture(autouse=True)
 def _simulated() -> Iterator[None]:
-    with real_world_after():
+    with restoring_real_clock():
         yield

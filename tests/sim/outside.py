@@ -11,7 +11,7 @@ from typing import Protocol
 from unittest.mock import patch
 
 import asyncpg
-from support.fakes.strict_aws import keys_of
+from support.fakes.strict_aws import list_access_keys
 from support.harness.node import Node
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.moto import Moto, running_moto
@@ -141,7 +141,7 @@ class AWS:
             try:
                 await node.request("update", "aws/config/rotate-root")
             except BadRequest:
-                for key in set(keys_of(self._moto, "maker")) - {await self._read_root_key(node)}:
+                for key in set(list_access_keys(self._moto, "maker")) - {await self._read_root_key(node)}:
                     self._moto.call("iam", "DeleteAccessKey", UserName="maker", AccessKeyId=key)
 
     async def _read_root_key(self, node: Node) -> str:
@@ -156,8 +156,10 @@ class AWS:
         return {leases.get(user.text, user.text) for user in listed} - {"maker", "fixed"}
 
     async def check(self, node: Node) -> None:
-        assert await self._read_root_key(node) in keys_of(self._moto, "maker")
-        assert (await node.request("read", "aws/static-creds/fixed")).data["access_key"] in keys_of(self._moto, "fixed")
+        assert await self._read_root_key(node) in list_access_keys(self._moto, "maker")
+        assert (await node.request("read", "aws/static-creds/fixed")).data["access_key"] in list_access_keys(
+            self._moto, "fixed"
+        )
 
 
 @contextmanager

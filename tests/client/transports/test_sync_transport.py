@@ -30,22 +30,22 @@ class TLSServer(ThreadingHTTPServer):
 
 
 @pytest.fixture(scope="module")
-def authority() -> trustme.CA:
+def ca() -> trustme.CA:
     return trustme.CA()
 
 
 @pytest.fixture
-def ca_file(authority: trustme.CA, tmp_path: Path) -> str:
+def ca_file(ca: trustme.CA, tmp_path: Path) -> str:
     path = tmp_path / "authorities" / "ca.pem"
     path.parent.mkdir()
-    authority.cert_pem.write_to_path(str(path))
+    ca.cert_pem.write_to_path(str(path))
     return str(path)
 
 
 @pytest.fixture
-def server_context(authority: trustme.CA) -> ssl.SSLContext:
+def server_context(ca: trustme.CA) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert(NAME).configure_cert(context)
+    ca.issue_cert(NAME).configure_cert(context)
     return context
 
 
@@ -53,7 +53,7 @@ def server_context(authority: trustme.CA) -> ssl.SSLContext:
 def vault(server_context: ssl.SSLContext) -> Iterator[FakeVault]:
     with running_fake(TLSServer, context=server_context) as fake:
         fake.address = fake.address.replace("http:", "https:")
-        fake.answer("GET", "x", {"data": {"a": "b"}})
+        fake.add_response("GET", "x", {"data": {"a": "b"}})
         yield fake
 
 
@@ -75,14 +75,14 @@ def test_certificate_from_an_unknown_ca_is_rejected_without_retry(vault: FakeVau
     with pytest.raises(ConnectionFailed, match="x509: certificate signed by unknown authority") as failed:
         ask(vault, tls_server_name=NAME, retries_max=2)
     assert not failed.value.is_retryable
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_certificate_for_another_hostname_is_rejected(vault: FakeVault, ca_file: str) -> None:
     for name in ("", "other.test"):
         with pytest.raises(ConnectionFailed, match="failed to verify certificate"):
             ask(vault, ca_cert=ca_file, tls_server_name=name)
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_verification_can_be_skipped(vault: FakeVault) -> None:
@@ -90,17 +90,17 @@ def test_verification_can_be_skipped(vault: FakeVault) -> None:
 
 
 def test_client_certificate_is_presented_for_mutual_tls(
-    server_context: ssl.SSLContext, authority: trustme.CA, ca_file: str, tmp_path: Path
+    server_context: ssl.SSLContext, ca: trustme.CA, ca_file: str, tmp_path: Path
 ) -> None:
     server_context.verify_mode = ssl.CERT_REQUIRED
-    authority.configure_trust(server_context)
-    issued = authority.issue_cert("client.test")
+    ca.configure_trust(server_context)
+    issued = ca.issue_cert("client.test")
     key, cert = tmp_path / "key.pem", tmp_path / "cert.pem"
     issued.private_key_pem.write_to_path(str(key))
     issued.cert_chain_pems[0].write_to_path(str(cert))
     with running_fake(TLSServer, context=server_context) as fake:
         fake.address = fake.address.replace("http:", "https:")
-        fake.answer("GET", "x", {"data": {}})
+        fake.add_response("GET", "x", {"data": {}})
         trust = {"ca_cert": ca_file, "tls_server_name": NAME}
         assert ask(fake, client_cert=str(cert), client_key=str(key), **trust) == {}
         with pytest.raises(ConnectionFailed):
@@ -114,7 +114,7 @@ def test_client_certificate_is_presented_for_mutual_tls(
 def test_invalid_tls_files_are_reported_before_any_request(vault: FakeVault, settings: dict[str, str]) -> None:
     with pytest.raises(SettingsInvalid):
         ask(vault, **settings)
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_socks_proxy_is_rejected() -> None:
@@ -146,13 +146,13 @@ def test_proxy_credentials_are_sent_to_the_proxy(monkeypatch: pytest.MonkeyPatch
     with running_fake() as proxy:
         monkeypatch.setenv("http_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
         monkeypatch.setenv("https_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
-        proxy.answer("GET", "http://vault.invalid:8200/v1/x", {"data": {"a": "b"}})
-        proxy.answer("CONNECT", "vault.invalid:8200", status=407)
+        proxy.add_response("GET", "http://vault.invalid:8200/v1/x", {"data": {"a": "b"}})
+        proxy.add_response("CONNECT", "vault.invalid:8200", status=407)
         assert SyncClient(Settings(address="http://vault.invalid:8200"), "t").call("GET", "x").data() == {"a": "b"}
         with pytest.raises(ConnectionFailed, match="tunnel connection failed: 407 proxy authentication required"):
             SyncClient(Settings(address="https://vault.invalid:8200"), "t").call("GET", "x")
-    assert {request.headers["Proxy-Authorization"] for request in proxy.asked} == {"Basic YW5uOnBAc3M="}
-    assert "X-Vault-Token" not in proxy.asked[-1].headers
+    assert {request.headers["Proxy-Authorization"] for request in proxy.requests} == {"Basic YW5uOnBAc3M="}
+    assert "X-Vault-Token" not in proxy.requests[-1].headers
 
 
 def test_connection_error_names_the_unreachable_socket_or_proxy(tmp_path: Path) -> None:

@@ -22,8 +22,8 @@ def bundle() -> str:
 @pytest.fixture(scope="module")
 def own() -> tuple[str, str, str]:
     """Return a certificate, its key, and an unrelated key."""
-    authority = trustme.CA()
-    issued, other = authority.issue_cert("a.test"), authority.issue_cert("b.test")
+    ca = trustme.CA()
+    issued, other = ca.issue_cert("a.test"), ca.issue_cert("b.test")
     pems = (issued.cert_chain_pems[0], issued.private_key_pem, other.private_key_pem)
     return tuple(pem.bytes().decode() for pem in pems)  # type: ignore[return-value]  # three of them
 

@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.mysql.address import MySQLAddress, MySQLSettingInvalid, load_tls_context, split_server_address
@@ -45,5 +45,5 @@ def test_ca_file_with_bom_and_crlf_loads_and_an_invalid_one_is_reported(tmp_path
         file.write_text(text)
         with pytest.raises(MySQLSettingInvalid, match=r"tls_ca_file .* has no certificate"):
             load_tls_context(str(file))
-    file.write_text(Authority(now=time.time()).pem, encoding="utf-8-sig", newline="\r\n")
+    file.write_text(SampleCA(now=time.time()).pem, encoding="utf-8-sig", newline="\r\n")
     assert len(load_tls_context(str(file)).get_ca_certs()) == 1

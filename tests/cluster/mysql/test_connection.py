@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
 from support.harness.clusters.database_cluster import running_database_cluster
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.databases.mariadb import MariaDB
 
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
@@ -113,7 +113,7 @@ async def test_server_defaults_are_overridden_and_risky_settings_are_logged(tmp_
 
 
 async def test_tls_verifies_the_chain_and_the_name(tmp_path, running_server):
-    ca, other_ca = Authority(now=time.time()), Authority("Other", now=time.time())
+    ca, other_ca = SampleCA(now=time.time()), SampleCA("Other", now=time.time())
     issued = ca.issue("db", names=[x509.DNSName("localhost")], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
     with running_server() as server:
         for name, text in {"ca": ca.pem, "other": other_ca.pem, "cert": issued.pem, "key": issued.key_pem}.items():
@@ -153,7 +153,7 @@ def build_greeting(plugin: bytes) -> bytes:
     ids=["no-tls", "cleartext", "http", "truncated"],
 )
 async def test_credentials_are_not_sent_to_an_unsuitable_server(tmp_path, greeting, has_ca, error, reason):
-    (tmp_path / "ca").write_text(Authority(now=time.time()).pem)
+    (tmp_path / "ca").write_text(SampleCA(now=time.time()).pem)
     received = asyncio.get_running_loop().create_future()
 
     async def greet(reader, writer):

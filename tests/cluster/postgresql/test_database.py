@@ -13,10 +13,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.harness.polling import wait_until
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import Postgres, running_postgres
-from support.servers.databases.standby import ask, create_database, standby_of
+from support.servers.databases.standby import create_database, run_statements, running_standby
 from support.servers.released import PROJECT, ReleaseMissing, unpack
 from support.servers.server import free_port
 
@@ -49,7 +49,7 @@ async def require_writable(harness: DatabaseHarness) -> None:
 
 async def test_no_function_or_operator_of_another_user_is_called(harness: DatabaseHarness, postgres):
     name = await create_database(postgres, SHADOWS)
-    ask(postgres, f"ALTER DATABASE {name} SET search_path = public, trap, pg_catalog")
+    run_statements(postgres, f"ALTER DATABASE {name} SET search_path = public, trap, pg_catalog")
     harness.url = harness.url.replace("/app?", f"/{name}?")
     await require_writable(harness)
 
@@ -57,9 +57,9 @@ async def test_no_function_or_operator_of_another_user_is_called(harness: Databa
 async def test_tables_are_created_in_the_first_schema_and_found_in_any(harness: DatabaseHarness, postgres):
     name = await create_database(postgres, 'CREATE SCHEMA "o\'dd {x}"; CREATE SCHEMA later')
     harness.url = harness.url.replace("/app?", f"/{name}?")
-    ask(postgres, f'ALTER DATABASE {name} SET search_path = "o\'dd {{x}}", public')
+    run_statements(postgres, f'ALTER DATABASE {name} SET search_path = "o\'dd {{x}}", public')
     await require_writable(harness)
-    ask(postgres, f'ALTER DATABASE {name} SET search_path = later, "o\'dd {{x}}"')
+    run_statements(postgres, f'ALTER DATABASE {name} SET search_path = later, "o\'dd {{x}}"')
     assert (await harness.start("b")).backend.get(b"k") is not None
     rows = await harness.sql(
         f"SELECT DISTINCT schemaname FROM pg_tables WHERE starts_with(tablename, '{harness.table}')"
@@ -114,18 +114,20 @@ async def test_node_retries_the_connection_as_often_as_configured(tmp_path):
 
 
 async def test_durability_check_on_reads_needs_its_privilege_only_with_synchronous_standbys(tmp_path):
-    with running_postgres() as server, standby_of(server), capture_logs() as logs:
+    with running_postgres() as server, running_standby(server), capture_logs() as logs:
         ((function,),) = await DatabaseHarness(tmp_path, server.url).sql(
             "SELECT oid::regprocedure::text FROM pg_proc"
             " WHERE proname = 'pg_logical_emit_message' AND proargtypes[2] = 'text'::regtype"
         )
-        ask(server, "CREATE ROLE keeper LOGIN PASSWORD 'pw'", "GRANT CREATE ON SCHEMA public TO keeper")
-        ask(server, f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
+        run_statements(server, "CREATE ROLE keeper LOGIN PASSWORD 'pw'", "GRANT CREATE ON SCHEMA public TO keeper")
+        run_statements(server, f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
         harness = DatabaseHarness(tmp_path, server.url.replace(f"{ADMIN}:{ADMIN_PASSWORD}", "keeper:pw"))
-        ask(server, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
+        run_statements(server, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
         await require_writable(harness)
         # An open session must start proving durability as soon as the server has standbys.
-        ask(server, "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby, b)'", "SELECT pg_reload_conf()")
+        run_statements(
+            server, "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby, b)'", "SELECT pg_reload_conf()"
+        )
         log = harness.stores["a"].log
         async with asyncio.timeout(20):
             while await log.confirm_leadership(log.active_term) is not None:
@@ -134,14 +136,14 @@ async def test_durability_check_on_reads_needs_its_privilege_only_with_synchrono
             "permission denied for function pg_logical_emit_message" in entry.get("reason", "") for entry in logs
         )
         grants = GRANTS.read_text().replace("strongroom", harness.table).replace("'vault'", "'keeper'")
-        ask(server, grants.replace("TO vault", "TO keeper"))
+        run_statements(server, grants.replace("TO vault", "TO keeper"))
         assert (await harness.start("b")).backend.get(b"k") is not None
         assert any(entry["event"].startswith("only 1 of 2 synchronous_standby_names") for entry in logs)
         await harness.close()
 
 
 async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path, monkeypatch):
-    ca, other_ca = Authority(now=time.time()), Authority("Other", now=time.time())
+    ca, other_ca = SampleCA(now=time.time()), SampleCA("Other", now=time.time())
     issued = ca.issue("db", names=[x509.DNSName("localhost")], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
     client = ca.issue(ADMIN)
     for name, text in {"ca": ca.pem, "other": other_ca.pem, "client": client.pem, "key": client.key_pem}.items():
@@ -162,7 +164,7 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
             (data / name).write_text(text)
             (data / name).chmod(0o600)
             os.chown(data / name, data.stat().st_uid, data.stat().st_gid)
-        ask(server, "ALTER SYSTEM SET ssl = on", "ALTER SYSTEM SET ssl_ca_file = 'ca.crt'")
+        run_statements(server, "ALTER SYSTEM SET ssl = on", "ALTER SYSTEM SET ssl_ca_file = 'ca.crt'")
         server.stop()
         server.start()
         assert await log_in("sslmode=verify-full") is None

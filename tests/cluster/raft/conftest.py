@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.harness.polling import wait_until
-from support.harness.simulated import real_world_after
+from support.harness.simulated import restoring_real_clock
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members
@@ -90,7 +90,7 @@ def find_free_port() -> int:
 @pytest.fixture(autouse=True)
 def _restore_real_clock() -> Iterator[None]:
     """Restore the real clock after tests that run the simulator."""
-    with real_world_after():
+    with restoring_real_clock():
         yield
 
 

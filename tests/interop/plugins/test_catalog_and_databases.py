@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.conda import find_program
 from support.servers.databases.redis import running_redis
 from support.servers.go_plugins import build_plugin
@@ -169,7 +169,7 @@ def test_root_and_static_credentials_are_rotated(server, database):
 
 
 def test_users_get_keys_and_certificates(server, database):
-    mount, ca = database.mount, Authority("Database CA", now=time.time(), days=90)
+    mount, ca = database.mount, SampleCA("Database CA", now=time.time(), days=90)
     server.post(f"{mount}/roles/key", db_name="one", credential_type="rsa_private_key")
     data = server.get(f"{mount}/creds/key")
     assert data.keys() == {"username", "rsa_private_key"}

@@ -73,7 +73,7 @@ class PluginCluster(TLSCluster):
 def cluster(tmp_path_factory):
     binary, cluster = build_plugin("secrets"), PluginCluster(tmp_path_factory.mktemp("cluster"))
     try:
-        cluster.found()
+        cluster.bootstrap()
         cluster.root(cluster.leader(), "POST", "sys/namespaces/team")
         cluster.wait(lambda: cluster.format() >= 4, "the format allows plugins")
         cluster.mount_plugin("engine", binary)

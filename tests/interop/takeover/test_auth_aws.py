@@ -7,8 +7,8 @@ import time
 import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from support.samples.certificates import Authority
-from support.servers.moto import ACCOUNT, REGION, encoded, proof, running_moto
+from support.samples.certificates import SampleCA
+from support.servers.moto import ACCOUNT, REGION, encoded, running_moto, sign_login_request
 from support.takeover.estates import estate
 from support.takeover.logins import assert_carried, build_token_fields, log_in, renew, try_login, write_all
 
@@ -43,7 +43,8 @@ def principals(source):
     reads |= write_all(source, "auth/iam", bodies)
     logins = {"ann": callers["ann"], "team": callers["ann"], "web": callers["web"]}
     tokens = {
-        role: log_in(source, "auth/iam/login", role=role, **proof(keys, **SERVER_ID)) for role, keys in logins.items()
+        role: log_in(source, "auth/iam/login", role=role, **sign_login_request(keys, **SERVER_ID))
+        for role, keys in logins.items()
     }
     return reads, logins, tokens
 
@@ -52,8 +53,8 @@ def principals(source):
 def test_principal_logs_in_and_renews_while_the_role_binds_it(server, principals, role):
     reads, logins, tokens = principals
     assert_carried(server, {path: data for path, data in reads.items() if "role/" not in path or role in path})
-    assert try_login(server, "auth/iam/login", role=role, **proof(logins[role])) != 200
-    after = log_in(server, "auth/iam/login", role=role, **proof(logins[role], **SERVER_ID))
+    assert try_login(server, "auth/iam/login", role=role, **sign_login_request(logins[role])) != 200
+    after = log_in(server, "auth/iam/login", role=role, **sign_login_request(logins[role], **SERVER_ID))
     assert (after["policies"], after["entity_id"]) == (tokens[role]["policies"], tokens[role]["entity_id"])
     assert renew(server, tokens[role]) == 200
     server.post(f"auth/iam/role/{role}", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:user/other/*")
@@ -63,7 +64,7 @@ def test_principal_logs_in_and_renews_while_the_role_binds_it(server, principals
 @estate(products=("vault",))
 def instances(source):
     aws, reads = mount_aws(source, "ec2")
-    signer = Authority(now=time.time(), key=rsa.generate_private_key(65537, 2048))
+    signer = SampleCA(now=time.time(), key=rsa.generate_private_key(65537, 2048))
     lists = "account_id ami_id ec2_instance_id iam_instance_profile_arn iam_role_arn region subnet_id vpc_id"
     bodies = {
         "config/certificate/region": {"aws_public_cert": encoded(signer.pem.encode()), "type": "identity"},

@@ -5,8 +5,8 @@ import time
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from support.fakes.vault import Answer, running_fake
-from support.samples.certificates import Authority
+from support.fakes.vault import FakeResponse, running_fake
+from support.samples.certificates import SampleCA
 from support.takeover.estates import estate
 from support.takeover.logins import assert_carried, build_token_fields, log_in, try_login, write_all
 
@@ -15,10 +15,10 @@ pytestmark = pytest.mark.interop
 
 @estate
 def certificates(source):
-    ca = Authority(now=time.time())
+    ca = SampleCA(now=time.time())
     clients = {name: ca.issue(name) for name in ("ann", "revoked", "fetched", "stranger")}
     web = source.enter(running_fake())
-    web.answers["GET", "/crl"] = [Answer(200, ca.revoke(clients["fetched"]), {})]
+    web.responses["GET", "/crl"] = [FakeResponse(200, ca.revoke(clients["fetched"]), {})]
     source.post("sys/auth/machines", type="cert")
     lists = "names common_names dns_sans email_sans uri_sans organizational_units organizations"
     constraints = {f"allowed_{name}": [name] for name in lists.split()}

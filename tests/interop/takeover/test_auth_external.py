@@ -9,7 +9,7 @@ from support.fakes.gcp.cloud import FakeGCP
 from support.fakes.github import running_github
 from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
 from support.fakes.vault import running_fake
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers import slapd
 from support.servers.freeradius import running_freeradius
 from support.takeover.estates import estate
@@ -152,12 +152,12 @@ def test_github_token_renews_only_while_its_owner_is_a_member(server, members):
 @estate(products=("vault",))
 def directory(source):
     server = source.enter(slapd.running_slapd())
-    client = Authority(now=time.time())
+    client = SampleCA(now=time.time())
     source.post("sys/auth/staff", type="ldap")
     config = {
         "url": server.url,
         "starttls": True,
-        "certificate": server.authority,
+        "certificate": server.ca_pem,
         "tls_max_version": "tls13",
         "binddn": slapd.ADMIN,
         "bindpass": slapd.ADMIN_PASSWORD,

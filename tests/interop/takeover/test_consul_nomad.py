@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from support.fakes.nomad import FakeNomad
 from support.fakes.vault import running_fake
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.nomad import Nomad
 from support.servers.real_services import running_consul
 from support.takeover.estates import estate
@@ -57,7 +57,7 @@ def test_lease_renews_and_its_revocation_deletes_the_token(server, acl):
 def nomad(source):
     agent = Nomad(source.enter(running_fake(vault=FakeNomad())).address).bootstrap()
     source.post("sys/mounts/nomad", type="nomad")
-    source.post("nomad/config/access", **agent.access, max_token_name_length=64, ca_cert=Authority().pem)
+    source.post("nomad/config/access", **agent.access, max_token_name_length=64, ca_cert=SampleCA().pem)
     source.post("nomad/config/lease", ttl="1h", max_ttl="9h")
     source.post("nomad/role/app", policies="readers,writers", **{"global": True})
     source.post("nomad/role/admin", type="management")

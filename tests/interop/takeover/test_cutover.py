@@ -42,7 +42,7 @@ class Site:
         for old, new in zip(self.old, self.new, strict=True):
             new.port, new.cluster_port = old.port, old.cluster_port
         self.balancer = self._enter(running_haproxy(directory, self.old))
-        self.old.found()
+        self.old.bootstrap()
         self.new.token, self.new.shares = self.old.token, self.old.shares
         self.api = API(self.balancer.address, "vault").with_token(self.old.token)
         self.api.tls = ssl.create_default_context(cafile=directory / "ca.pem")

@@ -13,7 +13,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509 import ocsp
-from support.fakes.acme import Client, b64, make_csr, running_names
+from support.fakes.acme import Client, b64, make_csr, running_dns
 from support.servers.hsms import TransitKeys
 from support.servers.transit_server import running_transit_server
 from support.takeover.estates import estate
@@ -235,7 +235,7 @@ class HTTPMount:
 @contextmanager
 def running_dns_thread():
     loop = asyncio.new_event_loop()
-    server = running_names()
+    server = running_dns()
     names, address = loop.run_until_complete(server.__aenter__())
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
@@ -259,7 +259,7 @@ def order_certificate(client, names, name):
     assert status == 201, order
     challenges = post(client, order["authorizations"][0])[1]["challenges"]
     challenge = next(challenge for challenge in challenges if challenge["type"] == "dns-01")
-    names.texts[f"_acme-challenge.{name}"] = b64(sha256(client.proof(challenge["token"]).encode()).digest())
+    names.texts[f"_acme-challenge.{name}"] = b64(sha256(client.key_authorization(challenge["token"]).encode()).digest())
     post(client, challenge["url"], {})
     retry(lambda: post(client, location)[1]["status"] != "pending")
     status, order = post(client, order["finalize"], {"csr": make_csr([name], common=name)})

@@ -22,7 +22,7 @@ from support.fakes.nomad import FakeNomad
 from support.fakes.sync_clouds import running_stores_for_servers
 from support.fakes.vault import running_fake
 from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Node, running_cluster
-from support.samples.certificates import Authority, subject
+from support.samples.certificates import SampleCA, subject
 from support.servers import moto
 from support.servers import slapd as directory
 from support.servers.conda import find_program
@@ -111,10 +111,10 @@ def output_directory_variable(output_directory):
 @pytest.fixture(scope="session")
 def pem_variable():
     """Two CAs, a client certificate, a CSR and public keys."""
-    ca, other_ca = (Authority(name, now=time.time(), days=90, extensions=[_CA_USAGE]) for name in ("Shop", "Other"))
+    ca, other_ca = (SampleCA(name, now=time.time(), days=90, extensions=[_CA_USAGE]) for name in ("Shop", "Other"))
     client, key = ca.issue("client"), ec.generate_private_key(ec.SECP256R1())
     csr = x509.CertificateSigningRequestBuilder().subject_name(subject("csr.shop.test")).sign(key, hashes.SHA256())
-    rsa_ca = Authority("AWS", now=time.time(), key=rsa.generate_private_key(65537, 2048))
+    rsa_ca = SampleCA("AWS", now=time.time(), key=rsa.generate_private_key(65537, 2048))
     pem, public = serialization.Encoding.PEM, serialization.PublicFormat
     ssh_key = ed25519.Ed25519PrivateKey.generate().public_key()
     return {
@@ -141,7 +141,7 @@ def aws_variable():
         admin, app = aws.make_administrator("admin"), aws.make_user("app")
         aws.make_user("static")
         aws.make_session("deploy", "setup")
-        login = moto.proof(app, f"{aws.address}/", X_Vault_AWS_IAM_Server_ID="vault.shop.test")
+        login = moto.sign_login_request(app, f"{aws.address}/", X_Vault_AWS_IAM_Server_ID="vault.shop.test")
         yield {
             "endpoint": aws.address,
             "account": moto.ACCOUNT,
@@ -176,7 +176,7 @@ def mysql_variable():
 def ldap_variable(slapd):
     return {
         "url": slapd.url,
-        "ca": slapd.authority,
+        "ca": slapd.ca_pem,
         "binddn": directory.ADMIN,
         "bindpass": directory.ADMIN_PASSWORD,
         "userdn": directory.PEOPLE,

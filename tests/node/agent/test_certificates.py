@@ -22,7 +22,7 @@ PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----([^-]+)-----END \1-----")
 
 
 @pytest.fixture(autouse=True)
-def _write_at_once(monkeypatch):
+def _write_without_delay(monkeypatch):
     monkeypatch.setattr(renderer, "DEFAULT_WAIT", Wait(0, 0))
 
 

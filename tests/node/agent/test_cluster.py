@@ -121,8 +121,8 @@ async def test_files_are_untouched_by_an_outage_of_ten_seconds(cluster, app):
 
 
 async def test_the_cert_method_logs_in_with_its_own_certificate(cluster, app):
-    client = cluster.authority.issue("app")
-    (app.directory / "client.pem").write_text(client.pem + cluster.authority.pem)
+    client = cluster.ca.issue("app")
+    (app.directory / "client.pem").write_text(client.pem + cluster.ca.pem)
     (app.directory / "client.key").write_text(client.key_pem)
     app.write(f"sys/auth/{app.name}-cert", type="cert")
     app.write(f"auth/{app.name}-cert/certs/app", certificate=cluster.ca_file.read_text(), token_policies=app.name)

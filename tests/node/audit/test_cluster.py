@@ -5,7 +5,7 @@ import signal
 import subprocess
 
 import pytest
-from support.harness.audit import entries_in
+from support.harness.audit import read_audit_entries
 from support.harness.clusters.cluster import SHAMIR, Cluster, running_cluster
 from support.servers.server import BINARY, ServerDidNotStart, clean_environment
 
@@ -22,7 +22,7 @@ def test_every_node_records_its_responses_in_a_verifiable_chain(tmp_path) -> Non
             assert "file/" in cluster.root(node, "GET", "sys/audit").data
 
         def list_recording_chains():
-            read = [entry for entry in entries_in(log) if entry["request"]["path"] == "sys/audit"]
+            read = [entry for entry in read_audit_entries(log) if entry["request"]["path"] == "sys/audit"]
             return {entry["chain"]["id"] for entry in read if entry["type"] == "response"}
 
         cluster.wait(lambda: len(list_recording_chains()) == 3, "three nodes have recorded their answers")
@@ -60,7 +60,7 @@ def test_unseal_request_is_recorded_without_its_key_share(tmp_path) -> None:
         cluster.unseal(node)
 
         def list_unseal_entries():
-            return [entry["request"] for entry in entries_in(log) if entry["request"]["path"] == "sys/unseal"]
+            return [entry["request"] for entry in read_audit_entries(log) if entry["request"]["path"] == "sys/unseal"]
 
         cluster.wait(lambda: len(list_unseal_entries()) == 2, "a request and its answer")
         assert list_unseal_entries()[-1]["remote_address"] == "127.0.0.1"
@@ -80,7 +80,7 @@ def test_stanza_is_applied_on_sighup_and_survives_a_restore_and_a_failover(tmp_p
     def is_recorded(node, path):
         log = node.folder / "audit.log"
         node.request("GET", path, token=cluster.token)
-        return log.exists() and any(entry["request"]["path"] == path for entry in entries_in(log))
+        return log.exists() and any(entry["request"]["path"] == path for entry in read_audit_entries(log))
 
     with running_cluster(tmp_path) as cluster:
         leader, (standby, undeclared) = cluster.leader(), cluster.standbys()

@@ -18,7 +18,7 @@ def test_check_sends_nothing_for_a_valid_configuration(strongroom, vault, tmp_pa
     (tmp_path / "a.hcl").write_text(AUTH + TEMPLATE)
     outcome = strongroom("agent", "-check", f"-config={tmp_path}/a.hcl")
     assert (outcome.code, outcome.out, outcome.err) == (0, "Success! The configuration is valid.\n", "")
-    assert not vault.asked
+    assert not vault.requests
 
 
 def test_check_reports_every_error_with_its_line(strongroom, tmp_path):

@@ -21,8 +21,8 @@ def log(vault, tmp_path):
     for path, file_lines in zip(paths, (lines[:3], lines[3:]), strict=True):
         path.write_bytes(b"".join(file_lines))
     link = {"node": "n1", "device": "file/", "number": 5, "hash": last.hash, "time": "2026-01-02T03:04:05Z"}
-    vault.answer("GET", f"sys/audit-chains/{ID}", {"data": {"links": [link]}})
-    vault.answer("LIST", "sys/audit-chains", {"data": {"keys": [ID], "key_info": {ID: link, OTHER: link}}})
+    vault.add_response("GET", f"sys/audit-chains/{ID}", {"data": {"links": [link]}})
+    vault.add_response("LIST", "sys/audit-chains", {"data": {"keys": [ID], "key_info": {ID: link, OTHER: link}}})
     return paths
 
 

@@ -13,17 +13,19 @@ STATUS = {
 
 
 def test_init_sends_the_skipped_nodes(strongroom, vault):
-    vault.answer("PUT", "sys/seal-change/init", {"data": STATUS | {"skip_nodes": ["a", "b"]}})
+    vault.add_response("PUT", "sys/seal-change/init", {"data": STATUS | {"skip_nodes": ["a", "b"]}})
     output = strongroom("operator", "change-seal", "-init", "-skip-nodes=a,b").out
-    assert vault.asked[0].json == {"skip_nodes": "a,b"}
+    assert vault.requests[0].json == {"skip_nodes": "a,b"}
     assert "New Seal shamir Skipped Nodes a, b" in " ".join(output.split())
 
 
 def test_submitting_the_last_key_prints_success_and_the_warnings(strongroom, vault):
-    vault.answer("GET", "sys/seal-change/init", {"data": STATUS})
-    vault.answer("PUT", "sys/seal-change/update", {"data": STATUS | {"complete": True}, "warnings": ["skipped: a"]})
+    vault.add_response("GET", "sys/seal-change/init", {"data": STATUS})
+    vault.add_response(
+        "PUT", "sys/seal-change/update", {"data": STATUS | {"complete": True}, "warnings": ["skipped: a"]}
+    )
     result = strongroom("operator", "change-seal", "-nonce=n1", "-", stdin=b"qg==\n")
-    assert vault.asked[1].json == {"key": "qg==", "nonce": "n1"}
+    assert vault.requests[1].json == {"key": "qg==", "nonce": "n1"}
     assert (result.code, "Success!" in result.out, "skipped: a" in result.err) == (0, True, True)
 
 
@@ -36,7 +38,7 @@ def test_submitting_the_last_key_prints_success_and_the_warnings(strongroom, vau
     ],
 )
 def test_no_key_is_sent_after_a_usage_error(strongroom, vault, status, arguments, message):
-    vault.answer("GET", "sys/seal-change/init", {"data": status})
+    vault.add_response("GET", "sys/seal-change/init", {"data": status})
     result = strongroom("operator", "change-seal", *arguments)
     assert (result.code, message in result.err) == (1, True)
-    assert all(request.method == "GET" for request in vault.asked)
+    assert all(request.method == "GET" for request in vault.requests)

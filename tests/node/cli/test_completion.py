@@ -34,15 +34,15 @@ def test_flag_value_is_completed_when_bash_splits_at_the_equals_sign(strongroom)
 def engines(vault: FakeVault) -> FakeVault:
     secret = {"path": "secret/", "options": {"version": "2"}}
     mounts = {"secret/": {**secret, "type": "kv"}, "sys/": {"type": "system"}}
-    vault.answer("GET", "sys/internal/ui/mounts", {"data": {"secret": mounts, "auth": {"token/": {}}}})
+    vault.add_response("GET", "sys/internal/ui/mounts", {"data": {"secret": mounts, "auth": {"token/": {}}}})
     for path in ("secret", "secret/team", "secret/team/db"):
-        vault.answer("GET", f"sys/internal/ui/mounts/{path}", {"data": secret})
-    vault.answer("GET", "secret/metadata/?list=true", {"data": {"keys": ["team/"]}})
-    vault.answer("GET", "secret/metadata?list=true", {"data": {"keys": ["team/"]}})
-    vault.answer("GET", "secret/metadata/team?list=true", {"data": {"keys": ["db", "dc", "x"]}})
+        vault.add_response("GET", f"sys/internal/ui/mounts/{path}", {"data": secret})
+    vault.add_response("GET", "secret/metadata/?list=true", {"data": {"keys": ["team/"]}})
+    vault.add_response("GET", "secret/metadata?list=true", {"data": {"keys": ["team/"]}})
+    vault.add_response("GET", "secret/metadata/team?list=true", {"data": {"keys": ["db", "dc", "x"]}})
     patterns = "PATHS\n\n    ^mounts$\n        text\n\n    ^policies/acl/{name}$\n\n    ^policies/acl$\n"
-    vault.answer("GET", "sys?help=1", {"help": patterns})
-    vault.answer("GET", "sys/policies?help=1", {"help": patterns})
+    vault.add_response("GET", "sys?help=1", {"help": patterns})
+    vault.add_response("GET", "sys/policies?help=1", {"help": patterns})
     return vault
 
 

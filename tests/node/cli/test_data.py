@@ -7,7 +7,9 @@ ENVELOPE = {"request_id": "r1", "lease_id": "", "lease_duration": 0, "renewable"
 
 
 def test_read_prints_a_table(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "kv/foo", {**ENVELOPE, "lease_duration": 2764800, "data": {"b": None, "a": ["x", 1], "c": ""}})
+    vault.add_response(
+        "GET", "kv/foo", {**ENVELOPE, "lease_duration": 2764800, "data": {"b": None, "a": ["x", 1], "c": ""}}
+    )
     outcome = strongroom("read", "kv/foo")
     assert outcome == type(outcome)(
         0,
@@ -29,7 +31,7 @@ def test_read_of_a_leased_secret_prints_the_lease(strongroom, vault: FakeVault) 
         "renewable": True,
         "data": {"username": "u"},
     }
-    vault.answer("GET", "db/creds/ro", body)
+    vault.add_response("GET", "db/creds/ro", body)
     assert strongroom("read", "db/creds/ro").out == (
         "Key                Value\n"
         "---                -----\n"
@@ -41,7 +43,7 @@ def test_read_of_a_leased_secret_prints_the_lease(strongroom, vault: FakeVault) 
 
 
 def test_read_prints_json_and_yaml(strongroom, vault: FakeVault) -> None:
-    vault.answer(
+    vault.add_response(
         "GET", "x", {**ENVELOPE, "data": {"b": "<é>", "a": {"z": 1, "y": "1"}}, "auth": None, "wrap_info": None}
     )
     assert strongroom("read", "-format=json", "x").out == (
@@ -70,45 +72,45 @@ def test_read_prints_json_and_yaml(strongroom, vault: FakeVault) -> None:
 )
 def test_field_flag_prints_only_the_value(strongroom, vault: FakeVault, words: list[str], out: str) -> None:
     data = {"k": "v", "n": 3600, "l": ["a", {"b": None}], "t": True, "empty": ""}
-    vault.answer("GET", "x", {**ENVELOPE, "lease_duration": 60, "data": data})
+    vault.add_response("GET", "x", {**ENVELOPE, "lease_duration": 60, "data": data})
     outcome = strongroom("read", *words, "x")
     assert (outcome.code, outcome.out, outcome.err) == (0, out, "")
 
 
 def test_missing_field_is_an_error(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "x", {**ENVELOPE, "data": {"k": None}})
+    vault.add_response("GET", "x", {**ENVELOPE, "data": {"k": None}})
     for name in ("k", "nope"):
         outcome = strongroom("read", f"-field={name}", "x")
         assert (outcome.code, outcome.err) == (1, f'Field "{name}" not present in secret\n')
 
 
 def test_read_accepts_the_raw_format_and_rejects_pretty(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "x", b'{"data": {"a":1}}\n')
+    vault.add_response("GET", "x", b'{"data": {"a":1}}\n')
     assert strongroom("read", "-format=raw", "x").out == '{"data": {"a":1}}\n'
     assert strongroom("read", "-format=pretty", "x").code == 1
 
 
 def test_read_sends_arguments_as_query_parameters(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "x", {**ENVELOPE, "data": {}})
+    vault.add_response("GET", "x", {**ENVELOPE, "data": {}})
     strongroom("read", "x", "b=2", "a=1", "a=3")
     assert vault.paths() == ["GET x?a=1&a=3&b=2"]
 
 
 def test_read_prints_a_response_without_an_envelope(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/health", {"sealed": False, "version": "1"})
+    vault.add_response("GET", "sys/health", {"sealed": False, "version": "1"})
     assert strongroom("read", "sys/health").out.endswith("sealed     false\nversion    1\n")
 
 
 @pytest.mark.parametrize("errors", [[], ["no handler for route"]])
 def test_read_of_a_missing_path_exits_with_2(strongroom, vault: FakeVault, errors: list[str]) -> None:
-    vault.answer("GET", "x", {"errors": errors}, status=404)
+    vault.add_response("GET", "x", {"errors": errors}, status=404)
     outcome = strongroom("read", "/x/")
     assert (outcome.code, outcome.out, outcome.err) == (2, "", "No value found at x\n")
 
 
 def test_warnings_are_wrapped_on_standard_error(strongroom, vault: FakeVault) -> None:
     text = "word " * 20
-    vault.answer("GET", "x", {"warnings": [text], "data": None}, status=404)
+    vault.add_response("GET", "x", {"warnings": [text], "data": None}, status=404)
     outcome = strongroom("read", "x")
     assert outcome.code == 0
     assert outcome.err == (
@@ -119,7 +121,7 @@ def test_warnings_are_wrapped_on_standard_error(strongroom, vault: FakeVault) ->
 
 
 def test_api_error_is_printed_with_url_and_status(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "x", {"errors": ["bad"]}, status=400)
+    vault.add_response("PUT", "x", {"errors": ["bad"]}, status=400)
     outcome = strongroom("write", "x", "a=b")
     assert (outcome.code, outcome.out) == (2, "")
     assert outcome.err == (
@@ -129,18 +131,18 @@ def test_api_error_is_printed_with_url_and_status(strongroom, vault: FakeVault) 
 
 
 def test_write_sends_key_value_pairs_as_json(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "x", status=204)
+    vault.add_response("PUT", "x", status=204)
     assert strongroom("write", "x", "a=b", "a=c", "d=-", stdin=b"in").out == "Success! Data written to: x\n"
-    assert vault.asked[0].json == {"a": ["b", "c"], "d": "in"}
+    assert vault.requests[0].json == {"a": ["b", "c"], "d": "in"}
     assert strongroom("write", "-format=json", "x", "a=b").out == ""
     assert strongroom("write", "-f", "x").code == 0
-    assert vault.asked[2].body == b""
+    assert vault.requests[2].body == b""
 
 
 @pytest.mark.parametrize("flags", [[], ["-disable-redirects"]])
 def test_write_fails_on_an_unfollowed_redirect(strongroom, vault: FakeVault, flags: list[str]) -> None:
     """During an election, each node may redirect to another one."""
-    vault.answer("PUT", "kv/a", status=307, Location="/v1/kv/a")
+    vault.add_response("PUT", "kv/a", status=307, Location="/v1/kv/a")
     outcome = strongroom("write", *flags, "kv/a", "b=c")
     assert (outcome.code, outcome.out) == (2, "")
     assert "nothing was done" in outcome.err
@@ -149,7 +151,7 @@ def test_write_fails_on_an_unfollowed_redirect(strongroom, vault: FakeVault, fla
 def test_write_prints_the_auth_response(strongroom, vault: FakeVault) -> None:
     auth = {"client_token": "hvs.1", "accessor": "acc", "policies": ["a", "root"], "token_policies": ["a"]}
     auth |= {"identity_policies": None, "metadata": {"u": "x"}, "lease_duration": 0, "renewable": False}
-    vault.answer("PUT", "login", {"auth": auth})
+    vault.add_response("PUT", "login", {"auth": auth})
     assert strongroom("write", "-f", "login").out == (
         "Key                  Value\n"
         "---                  -----\n"
@@ -168,7 +170,7 @@ def test_write_prints_the_auth_response(strongroom, vault: FakeVault) -> None:
 def test_wrapped_response_prints_the_wrapping_token(strongroom, vault: FakeVault) -> None:
     wrap = {"token": "hvs.w", "accessor": "acc", "ttl": 300, "creation_path": "x"}
     wrap["creation_time"] = "2026-11-23T19:34:08.997777793Z"
-    vault.answer("GET", "x", {"wrap_info": wrap})
+    vault.add_response("GET", "x", {"wrap_info": wrap})
     assert strongroom("read", "-wrap-ttl=5m", "x").out == (
         "Key                              Value\n"
         "---                              -----\n"
@@ -178,18 +180,18 @@ def test_wrapped_response_prints_the_wrapping_token(strongroom, vault: FakeVault
         "wrapping_token_creation_time:    2026-11-23 19:34:08.997777793 +0000 UTC\n"
         "wrapping_token_creation_path:    x\n"
     )
-    assert vault.asked[0].headers["X-Vault-Wrap-TTL"] == "5m0s"
+    assert vault.requests[0].headers["X-Vault-Wrap-TTL"] == "5m0s"
     assert strongroom("read", "-wrap-ttl=300", "-field=wrapping_token", "x").out == "hvs.w"
 
 
 def test_delete_prints_success_only_in_table_format(strongroom, vault: FakeVault) -> None:
-    vault.answer("DELETE", "x", status=204)
+    vault.add_response("DELETE", "x", status=204)
     assert strongroom("delete", "x").out == "Success! Data deleted (if it existed) at: x\n"
     assert strongroom("delete", "-format=json", "x").out == ""
 
 
 def test_list_prints_keys_and_sends_pagination_flags(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "x?list=true", {"data": {"keys": ["a", "b/"]}})
+    vault.add_response("GET", "x?list=true", {"data": {"keys": ["a", "b/"]}})
     assert strongroom("list", "x/").out == "Keys\n----\na\nb/\n"
     assert strongroom("list", "-format=json", "x").out == '[\n  "a",\n  "b/"\n]\n'
     assert strongroom("list", "-format=yaml", "x").out == "- a\n- b/\n"
@@ -206,7 +208,7 @@ def test_list_of_a_missing_path_exits_with_2(strongroom, vault: FakeVault) -> No
 
 def test_detailed_list_prints_key_info(strongroom, vault: FakeVault) -> None:
     info = {"a": {"name": "n", "t": None}, "b": {"name": "m"}}
-    vault.answer("GET", "x?list=true", {"data": {"keys": ["a", "b"], "key_info": info}})
+    vault.add_response("GET", "x?list=true", {"data": {"keys": ["a", "b"], "key_info": info}})
     assert (
         strongroom("list", "-detailed", "x").out
         == "Keys    name    t\n----    ----    -\na       n       <nil>\nb       m       <nil>\n"
@@ -214,20 +216,20 @@ def test_detailed_list_prints_key_info(strongroom, vault: FakeVault) -> None:
 
 
 def test_patch_sends_a_json_merge_patch(strongroom, vault: FakeVault) -> None:
-    vault.answer("PATCH", "x", status=204)
+    vault.add_response("PATCH", "x", status=204)
     assert strongroom("patch", "x", "a=b").out == "Success! Data written to: x\n"
-    assert vault.asked[0].headers["Content-Type"] == "application/merge-patch+json"
+    assert vault.requests[0].headers["Content-Type"] == "application/merge-patch+json"
 
 
 def test_unwrap_sends_the_wrapping_token_in_the_body_or_as_the_client_token(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/wrapping/unwrap", {**ENVELOPE, "data": {"a": "b"}})
+    vault.add_response("PUT", "sys/wrapping/unwrap", {**ENVELOPE, "data": {"a": "b"}})
     assert strongroom("unwrap", "hvs.w", "-field=a").out == "b"
-    assert vault.asked[0].json == {"token": "hvs.w"}
+    assert vault.requests[0].json == {"token": "hvs.w"}
     strongroom("unwrap", "hvs.w", VAULT_TOKEN="")
-    assert vault.asked[1].body == b""
-    assert vault.asked[1].headers["X-Vault-Token"] == "hvs.w"
+    assert vault.requests[1].body == b""
+    assert vault.requests[1].headers["X-Vault-Token"] == "hvs.w"
     strongroom("unwrap", VAULT_WRAP_TTL="1m")
-    assert "X-Vault-Wrap-TTL" not in vault.asked[2].headers
+    assert "X-Vault-Wrap-TTL" not in vault.requests[2].headers
 
 
 def test_output_policy_prints_the_required_capabilities(strongroom) -> None:
@@ -243,10 +245,10 @@ def test_output_policy_prints_the_required_capabilities(strongroom) -> None:
 
 
 def test_client_flags_set_the_request_headers_and_address(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "x", {"data": {"a": "b"}})
+    vault.add_response("GET", "x", {"data": {"a": "b"}})
     flags = ["-ns=team", "-mfa=m:1", "-header=Foo=1", "-policy-override", "-unlock-key=u", "-non-interactive"]
     strongroom("read", *flags, "x", VAULT_ADDR="http://127.0.0.1:1", VAULT_AGENT_ADDR=vault.address)
-    headers = vault.asked[0].headers
+    headers = vault.requests[0].headers
     assert headers["X-Vault-Namespace"] == "team/"
     assert headers["X-Vault-MFA"] == "m:1"
     assert headers["X-Vault-Policy-Override"] == "true"
@@ -260,7 +262,7 @@ def test_token_with_control_characters_is_not_sent(strongroom, vault: FakeVault)
     outcome = strongroom("read", "x", VAULT_TOKEN="a\nb")
     assert outcome.code == 2
     assert "non-printable" in outcome.err
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 WARNED = {"data": {"k": "v"}, "auth": None, "warnings": ["TTL was capped"]}
@@ -268,9 +270,9 @@ WARNED = {"data": {"k": "v"}, "auth": None, "warnings": ["TTL was capped"]}
 
 @pytest.mark.parametrize("words", [["read", "x"], ["write", "x", "a=b"], ["kv", "get", "x"], ["unwrap"]])
 def test_warnings_are_printed_with_the_field_flag(strongroom, vault: FakeVault, words: list[str]) -> None:
-    vault.answer("GET", "sys/internal/ui/mounts/x", {"data": {"path": "x/", "options": None}})
+    vault.add_response("GET", "sys/internal/ui/mounts/x", {"data": {"path": "x/", "options": None}})
     for method, path in (("GET", "x"), ("PUT", "x"), ("PUT", "sys/wrapping/unwrap")):
-        vault.answer(method, path, WARNED)
+        vault.add_response(method, path, WARNED)
     outcome = strongroom(*words[:1], *words[1:2], "-field=k", *words[2:])
     assert outcome.out == "v"
     assert "* TTL was capped" in outcome.err
@@ -278,7 +280,7 @@ def test_warnings_are_printed_with_the_field_flag(strongroom, vault: FakeVault, 
 
 def test_warning_about_an_unrecognized_parameter_is_printed(strongroom, vault: FakeVault) -> None:
     warning = "Endpoint ignored these unrecognized parameters: [polices]; did you mean policies?"
-    vault.answer("PUT", "auth/userpass/users/cy", status=204, X_Strongroom_Warning=warning)
+    vault.add_response("PUT", "auth/userpass/users/cy", status=204, X_Strongroom_Warning=warning)
     outcome = strongroom("write", "auth/userpass/users/cy", "polices=team")
     assert outcome.out == "Success! Data written to: auth/userpass/users/cy\n"
     assert "did you mean" in outcome.err
@@ -286,7 +288,7 @@ def test_warning_about_an_unrecognized_parameter_is_printed(strongroom, vault: F
 
 
 def test_unwrapped_list_response_is_printed_as_a_list(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/wrapping/unwrap", {"data": {"keys": ["web"]}})
+    vault.add_response("PUT", "sys/wrapping/unwrap", {"data": {"keys": ["web"]}})
     assert strongroom("unwrap", "hvs.w").out == "Keys\n----\nweb\n"
     assert strongroom("unwrap", "-format=json", "hvs.w").out == '[\n  "web"\n]\n'
     assert strongroom("unwrap", "-field=keys", "hvs.w").out == "[web]"
@@ -294,8 +296,8 @@ def test_unwrapped_list_response_is_printed_as_a_list(strongroom, vault: FakeVau
 
 def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: FakeVault) -> None:
     error_body = {"errors": ["1 error occurred:\n\t* unsupported path\n\n"]}
-    vault.answer("PUT", "auth/userpass/users/jürgen", error_body, status=404)
-    vault.answer("PUT", "auth/userpass/users/ada", error_body, status=404)
+    vault.add_response("PUT", "auth/userpass/users/jürgen", error_body, status=404)
+    vault.add_response("PUT", "auth/userpass/users/ada", error_body, status=404)
     reason = "Many names, such as user and role names, allow ASCII letters"
     assert reason in strongroom("write", "auth/userpass/users/jürgen", "password=x").err
     assert reason not in strongroom("write", "auth/userpass/users/ada", "password=x").err
@@ -314,7 +316,7 @@ def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: F
 def test_unavailable_error_gets_a_hint_for_its_cause(
     strongroom, vault: FakeVault, reason: str, expected_hint: str
 ) -> None:
-    vault.answer("GET", "cubbyhole/a", {"errors": [reason]}, status=503)
+    vault.add_response("GET", "cubbyhole/a", {"errors": [reason]}, status=503)
     hint = strongroom("read", "cubbyhole/a").err.partition(f"* {reason}")[2]
     assert expected_hint in hint
     assert bool(hint.strip()) == bool(expected_hint)
@@ -322,11 +324,11 @@ def test_unavailable_error_gets_a_hint_for_its_cause(
 
 @pytest.mark.parametrize(("content", "state"), [("", "no content"), (" \n", "only white space")])
 def test_a_blank_file_is_sent_with_a_warning(strongroom, vault: FakeVault, tmp_path, content, state) -> None:
-    vault.answer("PUT", "aws/roles/r", status=204)
+    vault.add_response("PUT", "aws/roles/r", status=204)
     (tmp_path / "policy").write_text(content)
     from_file = strongroom("write", "aws/roles/r", f"policy_document=@{tmp_path}/policy")
     assert from_file.code == 0
     assert f'"policy_document" is blank, because {tmp_path}/policy has {state}.' in from_file.err
-    assert vault.asked[-1].json == {"policy_document": content}
+    assert vault.requests[-1].json == {"policy_document": content}
     assert "standard input has" in strongroom("write", "aws/roles/r", "policy_document=-", stdin=content.encode()).err
     assert strongroom("write", "aws/roles/r", "policy_document=").err == ""

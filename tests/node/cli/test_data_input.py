@@ -78,11 +78,11 @@ def test_non_utf8_input_is_rejected_before_any_request(
         assert f'"{argument}"' in outcome.err
         assert "not UTF-" in outcome.err
         assert ("base64 -w0" in outcome.err) == (argument != "-")
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_non_utf8_argument_is_rejected(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/internal/ui/mounts/x/a", {"data": {"path": "x/", "options": {"version": "2"}}})
+    vault.add_response("GET", "sys/internal/ui/mounts/x/a", {"data": {"path": "x/", "options": {"version": "2"}}})
     value = UMLAUT.decode("utf-8", "surrogateescape")  # how Python decodes the input of a Latin-1 terminal
     for words in (
         ["write", "x", f"k={value}"],
@@ -92,7 +92,7 @@ def test_non_utf8_argument_is_rejected(strongroom, vault: FakeVault) -> None:
         outcome = strongroom(*words)
         assert (outcome.code, outcome.out) == (1, "")
         assert outcome.err.startswith('The value of "k" is not UTF-8 and would be changed, so nothing was sent.')
-    assert {request.method for request in vault.asked} == {"GET"}
+    assert {request.method for request in vault.requests} == {"GET"}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

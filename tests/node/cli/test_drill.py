@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.fakes.vault import Answer, Asked, FakeVault, running_fake
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, running_fake
 
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
@@ -29,11 +29,11 @@ class FakeCluster(FakeVault):
         self.write_status = 204
         self.api_addresses = {"n0": "http://127.0.0.1:1"}
         self.outcome = {"state": "completed", "successor": "n1"}
-        self.answer("POST", "sys/drill", {"data": STARTED})
-        self.answer("DELETE", "sys/drill", status=204)
-        self.answer("GET", "sys/seal-status", {"sealed": False, "cluster_id": "c1"})
+        self.add_response("POST", "sys/drill", {"data": STARTED})
+        self.add_response("DELETE", "sys/drill", status=204)
+        self.add_response("GET", "sys/seal-status", {"sealed": False, "cluster_id": "c1"})
 
-    def respond(self, request: Asked) -> Answer:
+    def respond(self, request: FakeRequest) -> FakeResponse:
         if (request.method, request.path) == ("GET", "sys/drill"):
             latest = STARTED | self.outcome if len(self.values) > 2 else None
             status = {"ready": not self.reason, "reason": self.reason, "active_node": "n0", "mount": MOUNT}
@@ -48,11 +48,11 @@ class FakeCluster(FakeVault):
             )
         if self.write_status == 204 and request.path != MOUNT + self.lost_key:
             self.values[request.path] = request.json
-        return Answer(self.write_status)
+        return FakeResponse(self.write_status)
 
 
 def build_response(body, status=200):
-    return Answer(status, json.dumps(body).encode())
+    return FakeResponse(status, json.dumps(body).encode())
 
 
 @pytest.fixture
@@ -115,7 +115,7 @@ def test_errors_never_use_the_exit_code_of_a_pending_plan(strongroom, vault):
 
 
 def test_a_token_that_cannot_use_the_mount_starts_no_drill(strongroom, vault):
-    vault.answer("POST", "sys/capabilities-self", {"data": {"capabilities": ["read"]}})
+    vault.add_response("POST", "sys/capabilities-self", {"data": {"capabilities": ["read"]}})
     outcome = run_drill(strongroom)
     assert outcome.code == 1
     assert strongroom("operator", "drill", "silence", "-output-policy").out in outcome.err
@@ -133,7 +133,7 @@ def test_a_denied_first_write_cancels_the_drill(strongroom, vault):
 )
 def test_bad_arguments_send_nothing(strongroom, vault, words):
     assert strongroom("operator", "drill", *words, "-yes").code == 1
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_silence_drill_is_not_measured_through_the_silenced_node(strongroom, vault):
@@ -141,8 +141,8 @@ def test_silence_drill_is_not_measured_through_the_silenced_node(strongroom, vau
         vault.api_addresses = {"n0": vault.address, "n1": standby.address}
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence").out
         assert f"through {vault.address}\n" in strongroom("operator", "drill", "step-down").out
-        assert not any("X-Vault-Token" in request.headers for request in standby.asked)
-        standby.answers["GET", "sys/seal-status"] = [build_response({"sealed": False, "cluster_id": "other"})]
+        assert not any("X-Vault-Token" in request.headers for request in standby.requests)
+        standby.responses["GET", "sys/seal-status"] = [build_response({"sealed": False, "cluster_id": "other"})]
         assert "with -via" in strongroom("operator", "drill", "silence").err
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence", "-via", standby.address).out
 

@@ -47,7 +47,7 @@ token_meta_username    ann
 
 @pytest.fixture
 def userpass(vault: FakeVault) -> FakeVault:
-    vault.answer("PUT", "auth/userpass/login/ann", {"auth": AUTH})
+    vault.add_response("PUT", "auth/userpass/login/ann", {"auth": AUTH})
     return vault
 
 
@@ -57,7 +57,7 @@ LOGIN = ("login", "-method=userpass", "username=ann", "password=pw")
 def test_userpass_login_prints_and_stores_the_token(strongroom, userpass: FakeVault, tmp_path: Path) -> None:
     outcome = strongroom(*LOGIN, VAULT_TOKEN="")
     assert (outcome.code, outcome.out, outcome.err) == (0, TEXT, "")
-    assert userpass.asked[0].json == {"password": "pw"}
+    assert userpass.requests[0].json == {"password": "pw"}
     assert (tmp_path / ".vault-token").read_text() == "hvs.new"
     assert (tmp_path / ".vault-token").stat().st_mode & 0o777 == 0o600
     assert strongroom("print", "token", VAULT_TOKEN="").out == "hvs.new\n"
@@ -85,11 +85,11 @@ def test_field_and_no_print_flags_limit_the_output(strongroom, userpass: FakeVau
 
 def test_wrapped_login_is_unwrapped_only_if_the_token_is_stored(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     wrap = {"token": "hvs.wrap", "accessor": "a", "ttl": 60, "creation_time": "t", "creation_path": "p"}
-    vault.answer("PUT", "auth/userpass/login/ann", {"wrap_info": wrap})
-    vault.answer("PUT", "sys/wrapping/unwrap", {"auth": AUTH})
+    vault.add_response("PUT", "auth/userpass/login/ann", {"wrap_info": wrap})
+    vault.add_response("PUT", "sys/wrapping/unwrap", {"auth": AUTH})
     assert strongroom(*LOGIN, "-wrap-ttl=1m", VAULT_TOKEN="").out == TEXT
-    assert vault.asked[1].headers["X-Vault-Token"] == "hvs.wrap"
-    assert "X-Vault-Wrap-TTL" not in vault.asked[1].headers
+    assert vault.requests[1].headers["X-Vault-Token"] == "hvs.wrap"
+    assert "X-Vault-Wrap-TTL" not in vault.requests[1].headers
     assert (tmp_path / ".vault-token").read_text() == "hvs.new"
     assert strongroom(*LOGIN, "-wrap-ttl=1m", "-token-only").out == "hvs.wrap"
     assert "wrapping_token:" in strongroom(*LOGIN, "-wrap-ttl=1m", "-no-store").out
@@ -102,16 +102,16 @@ def test_token_login_looks_up_and_stores_the_token(
     strongroom, vault: FakeVault, tmp_path: Path, words: list[str], stdin: bytes
 ) -> None:
     data = {"id": "hvs.t", "accessor": "acc", "policies": ["root"], "ttl": 0, "renewable": False}
-    vault.answer("GET", "auth/token/lookup-self", {"data": data})
+    vault.add_response("GET", "auth/token/lookup-self", {"data": data})
     outcome = strongroom("login", *words, stdin=stdin, VAULT_TOKEN="")
     assert "token_duration       ∞\n" in outcome.out
     assert outcome.err == ""
-    assert vault.asked[0].headers["X-Vault-Token"] == "hvs.t"
+    assert vault.requests[0].headers["X-Vault-Token"] == "hvs.t"
     assert (tmp_path / ".vault-token").read_text() == "hvs.t"
 
 
 def test_rejected_token_is_not_stored(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "auth/token/lookup-self", {"errors": ["permission denied"]}, status=403)
+    vault.add_response("GET", "auth/token/lookup-self", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("login", "hvs.t", VAULT_TOKEN="")
     assert outcome.code == 2
     assert outcome.err.startswith("Error authenticating: error looking up token: Error making API request.")
@@ -121,7 +121,7 @@ def test_rejected_token_is_not_stored(strongroom, vault: FakeVault, tmp_path: Pa
 
 def test_token_is_stored_without_a_request_if_lookup_is_false(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     strongroom("login", "token=hvs.t", "lookup=false")
-    assert vault.asked == []
+    assert vault.requests == []
     assert (tmp_path / ".vault-token").read_text() == "hvs.t"
 
 
@@ -143,7 +143,7 @@ def test_invalid_login_arguments_send_no_request(
     outcome = strongroom("login", *words)
     assert outcome.code == code
     assert message in outcome.err
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 @pytest.mark.parametrize(
@@ -161,19 +161,19 @@ def test_invalid_login_arguments_send_no_request(
 def test_each_method_sends_its_login_request(
     strongroom, vault: FakeVault, words: list[str], path: str, body: dict[str, str]
 ) -> None:
-    vault.answer("PUT", path, {"auth": AUTH})
+    vault.add_response("PUT", path, {"auth": AUTH})
     words = [*words, "password=pw"] if "password" in body else words
     assert strongroom("login", *words).code == 0
-    assert vault.asked[0].json == body
+    assert vault.requests[0].json == body
 
 
 def test_aws_login_signs_a_request_without_sending_the_secret_key(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "auth/aws/login", {"auth": AUTH})
+    vault.add_response("PUT", "auth/aws/login", {"auth": AUTH})
     words = ["login", "-method=aws", "role=dev", "header_value=vault.test", "region=eu-west-1"]
     keys = {"AWS_ACCESS_KEY_ID": "AK", "AWS_SECRET_ACCESS_KEY": "s3cret"}
     assert strongroom(*words, **keys).code == 0
     assert strongroom(*words, "aws_access_key_id=BK", "aws_secret_access_key=s3cret", **keys).code == 0
-    for login_request, key in zip(vault.asked, ("AK", "BK"), strict=True):
+    for login_request, key in zip(vault.requests, ("AK", "BK"), strict=True):
         request = parse_signed_request(login_request.json, ClientConfig(iam_server_id_header_value="vault.test"))
         assert f"Credential={key}/" in request.headers["authorization"]
         assert request.headers["host"] == "sts.eu-west-1.amazonaws.com"
@@ -182,7 +182,7 @@ def test_aws_login_signs_a_request_without_sending_the_secret_key(strongroom, va
 
 def test_password_prompt_does_not_echo(vault: FakeVault, tmp_path: Path) -> None:
     """Uses a real pseudo-terminal, which must not echo the typed password."""
-    vault.answer("PUT", "auth/userpass/login/ann", {"auth": AUTH})
+    vault.add_response("PUT", "auth/userpass/login/ann", {"auth": AUTH})
     master, slave = pty.openpty()
     out, err = io.StringIO(), io.StringIO()
     environment = {"VAULT_ADDR": vault.address, "HOME": str(tmp_path)}
@@ -204,7 +204,7 @@ def test_password_prompt_does_not_echo(vault: FakeVault, tmp_path: Path) -> None
             echoed = b""
     os.close(master)
     assert codes == [0]
-    assert vault.asked[0].json == {"password": "s3cret"}
+    assert vault.requests[0].json == {"password": "s3cret"}
     assert b"s3cret" not in echoed
     assert "s3cret" not in out.getvalue() + err.getvalue()
 
@@ -218,7 +218,7 @@ def _wait_for_no_echo(descriptor: int, thread: threading.Thread) -> None:
 
 def test_auth_help_accepts_a_method_type_or_a_mount_path(strongroom, vault: FakeVault) -> None:
     assert strongroom("auth", "help", "userpass").out.startswith("Usage: vault login -method=userpass [CONFIG K=V...]")
-    vault.answer("GET", "sys/auth", {"data": {"corp/": {"type": "ldap"}}})
+    vault.add_response("GET", "sys/auth", {"data": {"corp/": {"type": "ldap"}}})
     assert "-method=ldap" in strongroom("auth", "help", "corp").out
     outcome = strongroom("auth", "help", "nope")
     assert (outcome.code, outcome.err) == (1, 'No auth method available on the server at "nope/"\n')

@@ -27,8 +27,8 @@ def require_mfa(vault: FakeVault, **constraints: list[dict[str, object]]) -> Non
         "mfa_request_id": "r-1",
         "mfa_constraints": {name: {"any": methods} for name, methods in constraints.items()},
     }
-    vault.answer("PUT", "auth/userpass/login/ann", {"auth": {"client_token": "", "mfa_requirement": requirement}})
-    vault.answer("PUT", "sys/mfa/validate", {"auth": TOKEN})
+    vault.add_response("PUT", "auth/userpass/login/ann", {"auth": {"client_token": "", "mfa_requirement": requirement}})
+    vault.add_response("PUT", "sys/mfa/validate", {"auth": TOKEN})
 
 
 def run_interactive_login(vault: FakeVault, home: Path, *words: str) -> tuple[int, str, str]:
@@ -46,7 +46,7 @@ def test_interactive_login_prompts_once_for_each_passcode_method(vault: FakeVaul
     require_mfa(vault, one=[PHONE], two=[PUSH], three=[PHONE])
     code, out, err = run_interactive_login(vault, tmp_path)
     assert code == 0
-    assert vault.asked[1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": ["123456"], "m-2": []}}
+    assert vault.requests[1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": ["123456"], "m-2": []}}
     assert (tmp_path / ".vault-token").read_text() == "hvs.new"
     assert err.count('Passcode of "phone"') == 1
     assert "approve it on your device" in err
@@ -61,11 +61,11 @@ def test_non_interactive_login_prints_the_mfa_request_id(strongroom, vault: Fake
         assert "mfa_request_id" in outcome.out
         assert "Success" not in outcome.out
         assert "sys/mfa/validate" in outcome.err
-    assert len(vault.asked) == 2
+    assert len(vault.requests) == 2
     assert not (tmp_path / ".vault-token").exists()
 
 
 def test_constraint_with_several_methods_is_printed_instead_of_prompted(vault: FakeVault, tmp_path: Path) -> None:
     require_mfa(vault, one=[PHONE, PUSH])
     assert "mfa_constraint_one_duo_id" in run_interactive_login(vault, tmp_path)[1]
-    assert len(vault.asked) == 1
+    assert len(vault.requests) == 1

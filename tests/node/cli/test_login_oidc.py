@@ -16,7 +16,7 @@ from strongroom_node.cli.commands import login_oidc
 POLL_FAILURES = (("authorization_pending", 400), ("slow_down", 400), ("no active Vault instance found", 503))
 BROWSER = """#!{python}
 import ssl, sys, urllib.error, urllib.parse, urllib.request
-trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile={authority!r}))
+trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile={ca_file!r}))
 back = urllib.parse.parse_qs(urllib.parse.urlsplit(sys.argv[1]).query)["redirect_uri"][0]
 for stranger in (back, back + "?state=x&code=y", back + "/x"):
     try:
@@ -48,7 +48,7 @@ def browser(dev_server: Server, tmp_path: Path):
         redirect_uri = f"http://localhost:{login_oidc.PORT}{login_oidc.CALLBACK}"
         root.auth.oidc.create_role("people", user_claim="email", allowed_redirect_uris=[redirect_uri], path="people")
         ca_file.write_text(provider.certificate)
-        program.write_text(BROWSER.format(python=sys.executable, authority=str(ca_file), page=str(page)))
+        program.write_text(BROWSER.format(python=sys.executable, ca_file=str(ca_file), page=str(page)))
         program.chmod(0o755)
         yield page
         root.sys.disable_auth_method("people")
@@ -75,7 +75,7 @@ def test_oidc_login_stores_the_token(strongroom, dev_server: Server, browser: Pa
     ],
 )
 def test_invalid_port_or_auth_url_fails_immediately(strongroom, vault, words, auth_url, message) -> None:
-    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": auth_url}})
+    vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": auth_url}})
     outcome = strongroom("login", "-method=oidc", *words)
     assert outcome.code == 2
     assert message in outcome.err
@@ -91,12 +91,12 @@ def test_form_post_callback_is_forwarded_to_the_server(strongroom, vault, tmp_pa
         f"#!{sys.executable}\nimport urllib.request\nurllib.request.urlopen({redirect_uri!r}, b'state=s&id_token=t').read()\n"
     )
     program.chmod(0o755)
-    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": "https://id.example/authorize?state=s"}})
-    vault.answer("POST", "auth/oidc/oidc/callback", None)
-    vault.answer("GET", "auth/oidc/oidc/callback", {"auth": {"client_token": "hvs.new"}})
+    vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": "https://id.example/authorize?state=s"}})
+    vault.add_response("POST", "auth/oidc/oidc/callback", None)
+    vault.add_response("GET", "auth/oidc/oidc/callback", {"auth": {"client_token": "hvs.new"}})
     outcome = strongroom("login", "-method=oidc", f"port={port}", PATH=str(tmp_path))
     assert outcome.code == 0, outcome.err
-    auth_url_request, post_request, login_request = vault.asked
+    auth_url_request, post_request, login_request = vault.requests
     assert auth_url_request.json["redirect_uri"] == redirect_uri
     assert post_request.json == {
         "state": "s",
@@ -110,10 +110,10 @@ def test_form_post_callback_is_forwarded_to_the_server(strongroom, vault, tmp_pa
 
 def test_device_login_polls_until_the_server_issues_a_token(strongroom, vault, monkeypatch) -> None:
     started = {"auth_url": "https://id.example/", "user_code": "AB-CD", "state": "s", "poll_interval": "2"}
-    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": started})
+    vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": started})
     for text, status in POLL_FAILURES:
-        vault.answer("PUT", "auth/oidc/oidc/poll", {"errors": [text]}, status)
-    vault.answer("PUT", "auth/oidc/oidc/poll", {"auth": {"client_token": "t"}})
+        vault.add_response("PUT", "auth/oidc/oidc/poll", {"errors": [text]}, status)
+    vault.add_response("PUT", "auth/oidc/oidc/poll", {"auth": {"client_token": "t"}})
     intervals = []
     monkeypatch.setattr(login_oidc, "time", SimpleNamespace(sleep=intervals.append, monotonic=lambda: 0.0))
     words = ("login", "-method=oidc", "-token-only", "callbackmode=device", "skip_browser=true")
@@ -124,8 +124,8 @@ def test_device_login_polls_until_the_server_issues_a_token(strongroom, vault, m
 
 def test_device_login_without_callbackmode_frees_its_port_before_polling(strongroom, vault, monkeypatch) -> None:
     started = {"auth_url": "https://id.example/", "user_code": "AB-CD", "state": "s", "poll_interval": "2"}
-    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": started})
-    vault.answer("PUT", "auth/oidc/oidc/poll", {"auth": {"client_token": "t"}})
+    vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": started})
+    vault.add_response("PUT", "auth/oidc/oidc/poll", {"auth": {"client_token": "t"}})
     port = free_port()
 
     def listen_as_another_user(_seconds):
@@ -144,6 +144,6 @@ def test_device_login_without_callbackmode_frees_its_port_before_polling(strongr
     ],
 )
 def test_direct_login_returns_to_the_mount_at_the_callback_port(strongroom, vault, port, uri) -> None:
-    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": ""}})
+    vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": ""}})
     words = ("callbackmode=direct", "callbackmethod=https", "callbackhost=vault.example", f"callbackport={port}")
     assert uri in strongroom("login", "-method=oidc", *words, VAULT_NAMESPACE="team").err

@@ -52,24 +52,24 @@ def test_legacy_names_resolve_to_commands() -> None:
 
 
 def test_legacy_name_runs_with_a_deprecation_warning(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/seal", status=204)
+    vault.add_response("PUT", "sys/seal", status=204)
     outcome = strongroom("seal")
     assert outcome.out == "Success! Vault is sealed.\n"
     assert 'WARNING! "vault seal" is deprecated. Please use "vault operator seal" instead.' in outcome.err
 
 
 def test_auth_command_with_a_token_is_an_alias_of_login(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "auth/token/lookup-self", {"data": {"id": "hvs.new", "policies": ["root"], "ttl": 0}})
+    vault.add_response("GET", "auth/token/lookup-self", {"data": {"id": "hvs.new", "policies": ["root"], "ttl": 0}})
     outcome = strongroom("auth", "hvs.new", VAULT_TOKEN="")
     assert outcome.code == 0
     assert 'WARNING! "vault auth" is deprecated. Please use "vault login" instead.' in outcome.err
-    assert vault.asked[0].headers["X-Vault-Token"] == "hvs.new"
+    assert vault.requests[0].headers["X-Vault-Token"] == "hvs.new"
 
 
 @pytest.mark.parametrize("words", [["auth"], ["auth", "-h"], ["auth", "list", "-h"], ["auth", "a", "b"]])
 def test_auth_without_a_token_is_the_command_group(strongroom, vault: FakeVault, words: list[str]) -> None:
     strongroom(*words)
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])
@@ -81,7 +81,7 @@ def test_help_flag_prints_the_usage_and_succeeds(strongroom, word: str) -> None:
 
 
 def test_help_flag_after_a_double_dash_is_an_argument(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "-h", {"data": {"a": "b"}})
+    vault.add_response("GET", "-h", {"data": {"a": "b"}})
     assert strongroom("read", "-field=a", "--", "-h").out == "b"
 
 
@@ -143,21 +143,21 @@ def test_usage_error_exits_with_1_and_sends_no_request(
 ) -> None:
     outcome = strongroom(*words)
     assert (outcome.code, outcome.out, outcome.err) == (1, "", message + "\n")
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_unparsed_flag_after_arguments_gets_a_warning(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "x", status=204)
+    vault.add_response("PUT", "x", status=204)
     outcome = strongroom("write", "x", "a=b", "-c=d")
     assert outcome.err.startswith(
         "Command flags must be provided before positional arguments. "
         "The following arguments will not be parsed as flags: [-c=d]",
     )
-    assert vault.asked[0].json == {"a": "b", "-c": "d"}
+    assert vault.requests[0].json == {"a": "b", "-c": "d"}
 
 
 def test_the_token_is_never_shown(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "x", {"errors": ["permission denied"]}, status=403)
+    vault.add_response("GET", "x", {"errors": ["permission denied"]}, status=403)
     for words in (["read", "x"], ["read", "-output-curl-string", "x"], ["read", "-output-policy", "x"]):
         outcome = strongroom(*words, VAULT_TOKEN="hvs.verysecret")
         assert "verysecret" not in outcome.out + outcome.err

@@ -22,7 +22,7 @@ MOUNTS = {
 
 
 def test_secrets_list_prints_table_detailed_and_json(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/mounts", {**MOUNTS, "request_id": "r", "data": MOUNTS})
+    vault.add_response("GET", "sys/mounts", {**MOUNTS, "request_id": "r", "data": MOUNTS})
     assert strongroom("secrets", "list").out == (
         "Path       Type      Accessor    Description\n"
         "----       ----      --------    -----------\n"
@@ -54,13 +54,13 @@ def test_secrets_list_prints_table_detailed_and_json(strongroom, vault: FakeVaul
 def test_enable_tune_and_disable_send_the_mount_settings(
     strongroom, vault: FakeVault, group: str, prefix: str, enabled: str, tuned: str, disabled: str
 ) -> None:
-    vault.answer("POST", f"{prefix}x", status=204)
-    vault.answer("DELETE", f"{prefix}x", status=204)
+    vault.add_response("POST", f"{prefix}x", status=204)
+    vault.add_response("DELETE", f"{prefix}x", status=204)
     tune = "sys/mounts/x/tune" if group == "secrets" else "sys/mounts/auth/x/tune"
-    vault.answer("POST", tune, status=204)
+    vault.add_response("POST", tune, status=204)
     flags = ["-path=x/", "-version=2", "-default-lease-ttl=1h", "-description=d", "-options=a=b", "-local"]
     assert strongroom(group, "enable", *flags, "kv").out == enabled + "\n"
-    assert vault.asked[0].json == {
+    assert vault.requests[0].json == {
         "type": "kv",
         "description": "d",
         "config": {"options": None, "default_lease_ttl": "1h0m0s", "max_lease_ttl": "0s", "force_no_cache": False},
@@ -71,7 +71,7 @@ def test_enable_tune_and_disable_send_the_mount_settings(
     }
     tune_flags = ["-max-lease-ttl=2h", "-default-lease-ttl=-1", "-audit-non-hmac-request-keys=k", "-description="]
     assert strongroom(group, "tune", *tune_flags, "x").out == f"Success! Tuned the {tuned} at: x/\n"
-    assert vault.asked[1].json == {
+    assert vault.requests[1].json == {
         "default_lease_ttl": "system",
         "description": "",
         "max_lease_ttl": "2h0m0s",
@@ -82,7 +82,7 @@ def test_enable_tune_and_disable_send_the_mount_settings(
 
 
 def test_auth_tune_sends_the_user_lockout_settings(strongroom, vault: FakeVault) -> None:
-    vault.answer("POST", "sys/mounts/auth/userpass/tune", status=204)
+    vault.add_response("POST", "sys/mounts/auth/userpass/tune", status=204)
     flags = [
         "-user-lockout-threshold=3",
         "-user-lockout-duration=10m",
@@ -90,7 +90,7 @@ def test_auth_tune_sends_the_user_lockout_settings(strongroom, vault: FakeVault)
         "-token-type=batch",
     ]
     strongroom("auth", "tune", *flags, "userpass")
-    body = vault.asked[0].json
+    body = vault.requests[0].json
     assert body["user_lockout_config"] == {
         "lockout_threshold": "3",
         "lockout_duration": "10m0s",
@@ -100,7 +100,9 @@ def test_auth_tune_sends_the_user_lockout_settings(strongroom, vault: FakeVault)
 
 
 def test_auth_list_prints_a_table(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/auth", {"token/": {"type": "token", "accessor": "a", "description": "d", "config": {}}})
+    vault.add_response(
+        "GET", "sys/auth", {"token/": {"type": "token", "accessor": "a", "description": "d", "config": {}}}
+    )
     assert strongroom("auth", "list").out == (
         "Path      Type     Accessor    Description    Version\n"
         "----      ----     --------    -----------    -------\n"
@@ -112,39 +114,44 @@ def test_move_polls_the_migration_until_it_finishes(
     strongroom, vault: FakeVault, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("time.sleep", lambda _: None)
-    vault.answer("POST", "sys/remount", {"migration_id": "m"})
-    vault.answer("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "in-progress"}}})
-    vault.answer("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "success"}}})
+    vault.add_response("POST", "sys/remount", {"migration_id": "m"})
+    vault.add_response("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "in-progress"}}})
+    vault.add_response("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "success"}}})
     assert strongroom("secrets", "move", "a", "b/").out == (
         "Started moving secrets engine a/ to b/, with migration ID m\n"
         "Waiting for terminal status in migration of secrets engine a/ to b/, with migration ID m\n"
         "Success! Finished moving secrets engine a/ to b/, with migration ID m\n"
     )
-    assert vault.asked[0].json == {"from": "a/", "to": "b/"}
-    vault.answers.clear()
-    vault.answer("POST", "sys/remount", {"migration_id": "m"})
-    vault.answer("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "failure"}}})
+    assert vault.requests[0].json == {"from": "a/", "to": "b/"}
+    vault.responses.clear()
+    vault.add_response("POST", "sys/remount", {"migration_id": "m"})
+    vault.add_response("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "failure"}}})
     assert strongroom("auth", "move", "a", "b").code == 2
-    assert vault.asked[-2].json == {"from": "auth/a/", "to": "auth/b/"}
+    assert vault.requests[-2].json == {"from": "auth/a/", "to": "auth/b/"}
 
 
 def test_audit_list_enable_and_disable(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/audit", {"data": {}})
+    vault.add_response("GET", "sys/audit", {"data": {}})
     outcome = strongroom("audit", "list")
     assert (outcome.code, outcome.out) == (2, "No audit devices are enabled.\n")
     device = {"type": "file", "description": "", "options": {"file_path": "/x"}, "local": False, "path": "file/"}
-    vault.answers[("GET", "sys/audit")].clear()
-    vault.answer("GET", "sys/audit", {"data": {"file/": device}})
+    vault.responses[("GET", "sys/audit")].clear()
+    vault.add_response("GET", "sys/audit", {"data": {"file/": device}})
     assert strongroom("audit", "list").out == (
         "Path     Type    Description\n----     ----    -----------\nfile/    file    n/a\n"
     )
     assert "replicated     file_path=/x" in strongroom("audit", "list", "-detailed").out
-    vault.answer("PUT", "sys/audit/f", status=204)
+    vault.add_response("PUT", "sys/audit/f", status=204)
     assert strongroom("audit", "enable", "-path=f", "file", "file_path=/x").out == (
         "Success! Enabled the file audit device at: f/\n"
     )
-    assert vault.asked[-1].json == {"type": "file", "description": "", "options": {"file_path": "/x"}, "local": False}
-    vault.answer("DELETE", "sys/audit/f", status=204)
+    assert vault.requests[-1].json == {
+        "type": "file",
+        "description": "",
+        "options": {"file_path": "/x"},
+        "local": False,
+    }
+    vault.add_response("DELETE", "sys/audit/f", status=204)
     assert strongroom("audit", "disable", "f").out == "Success! Disabled audit device (if it was enabled) at: f/\n"
     assert "audit type missing" in strongroom("audit", "enable").err
 
@@ -152,28 +159,28 @@ def test_audit_list_enable_and_disable(strongroom, vault: FakeVault) -> None:
 def test_policy_write_read_list_and_delete(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     path = tmp_path / "p.hcl"
     path.write_text('path "x" {}')
-    vault.answer("PUT", "sys/policies/acl/app", status=204)
+    vault.add_response("PUT", "sys/policies/acl/app", status=204)
     outcome = strongroom("policy", "write", "App", str(path))
     assert outcome.out == "Success! Uploaded policy: app\n"
     assert outcome.err == 'Policy name was converted from "App" to "app"\n'
     strongroom("policy", "write", "app", "-", stdin=b"rules")
-    assert vault.asked[-1].json == {"policy": "rules"}
+    assert vault.requests[-1].json == {"policy": "rules"}
     assert strongroom("policy", "write", "app", "/nonexistent").err == (
         "Error opening policy file: open /nonexistent: no such file or directory\n"
     )
-    vault.answer("GET", "sys/policies/acl/app", {"data": {"name": "app", "policy": "\nrules\n"}})
+    vault.add_response("GET", "sys/policies/acl/app", {"data": {"name": "app", "policy": "\nrules\n"}})
     assert strongroom("policy", "read", "app").out == "rules\n"
     assert strongroom("policy", "read", "-format=json", "app").out == '{\n  "policy": "\\nrules\\n"\n}\n'
     outcome = strongroom("policy", "read", "nope")
     assert (outcome.code, outcome.err) == (2, "No policy named: nope\n")
-    vault.answer("GET", "sys/policies/acl?list=true", {"data": {"keys": ["default", "root"]}})
+    vault.add_response("GET", "sys/policies/acl?list=true", {"data": {"keys": ["default", "root"]}})
     assert strongroom("policy", "list").out == "default\nroot\n"
-    vault.answer("DELETE", "sys/policies/acl/app", status=204)
+    vault.add_response("DELETE", "sys/policies/acl/app", status=204)
     assert strongroom("policy", "delete", "app").out == "Success! Deleted policy: app\n"
 
 
 def test_path_help_prints_text_or_openapi(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "secret?help=1", {"help": "## DESCRIPTION\n\ntext\n", "openapi": {"b": 1, "a": 2}})
+    vault.add_response("GET", "secret?help=1", {"help": "## DESCRIPTION\n\ntext\n", "openapi": {"b": 1, "a": 2}})
     assert strongroom("path-help", "secret/").out == "## DESCRIPTION\n\ntext\n"
     assert strongroom("path-help", "-format=json", "secret").out == '{"a":2,"b":1}\n'
 
@@ -183,15 +190,17 @@ def test_plugin_list_info_and_reload(strongroom, vault: FakeVault) -> None:
         {"type": "secret", "name": "kv", "version": "v1"},
         {"type": "auth", "name": "userpass", "version": "v1"},
     ]
-    vault.answer("GET", "sys/plugins/catalog", {"data": {"auth": ["userpass"], "secret": ["kv"], "detailed": detailed}})
+    vault.add_response(
+        "GET", "sys/plugins/catalog", {"data": {"auth": ["userpass"], "secret": ["kv"], "detailed": detailed}}
+    )
     assert strongroom("plugin", "list").out == (
         "Name        Type      Version\n----        ----      -------\nuserpass    auth      v1\nkv          secret    v1\n"
     )
     assert strongroom("plugin", "list", "auth").out == "Name        Version\n----        -------\nuserpass    v1\n"
-    vault.answer("GET", "sys/plugins/catalog/auth/userpass", {"data": {"args": None, "name": "userpass"}})
+    vault.add_response("GET", "sys/plugins/catalog/auth/userpass", {"data": {"args": None, "name": "userpass"}})
     assert "args    []" in strongroom("plugin", "info", "auth", "userpass").out
     assert strongroom("plugin", "info", "x", "y").err == '"x" is not a supported plugin type\n'
-    vault.answer("PUT", "sys/plugins/reload/backend", status=204)
+    vault.add_response("PUT", "sys/plugins/reload/backend", status=204)
     assert strongroom("plugin", "reload", "-plugin=x").out == "Success! Reloaded plugin: x\n"
 
 
@@ -199,13 +208,13 @@ def test_namespace_list_lookup_and_create(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("namespace", "list")
     assert (outcome.code, outcome.err) == (2, "No namespaces found\n")
     assert strongroom("namespace", "lookup", "a").err == "Namespace not found\n"
-    vault.answer("PUT", "sys/namespaces/a", {"data": {"id": "i", "path": "a/"}})
+    vault.add_response("PUT", "sys/namespaces/a", {"data": {"id": "i", "path": "a/"}})
     assert "path    a/" in strongroom("namespace", "create", "a").out
 
 
 def test_version_history_prints_a_table(strongroom, vault: FakeVault) -> None:
     info = {"1.15.2": {"timestamp_installed": "t", "build_date": "b"}}
-    vault.answer("GET", "sys/version-history?list=true", {"data": {"keys": ["1.15.2"], "key_info": info}})
+    vault.add_response("GET", "sys/version-history?list=true", {"data": {"keys": ["1.15.2"], "key_info": info}})
     outcome = strongroom("version-history")
     assert (
         outcome.out
@@ -215,7 +224,7 @@ def test_version_history_prints_a_table(strongroom, vault: FakeVault) -> None:
 
 
 def test_monitor_streams_the_log_at_a_valid_level(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/monitor?log_format=standard&log_level=debug", b"one\ntwo\n")
+    vault.add_response("GET", "sys/monitor?log_format=standard&log_level=debug", b"one\ntwo\n")
     assert strongroom("monitor", "-log-level=debug").out == "one\ntwo\n"
     assert strongroom("monitor", "-log-level=loud").code == 1
 
@@ -230,7 +239,7 @@ def test_monitor_streams_the_log_at_a_valid_level(strongroom, vault: FakeVault) 
     ],
 )
 def test_wrapped_response_is_not_treated_as_empty(strongroom, vault: FakeVault, words, path: str) -> None:
-    vault.answer("GET", path, {"request_id": "", "data": None, "wrap_info": {"token": "hvs.w", "ttl": 300}})
+    vault.add_response("GET", path, {"request_id": "", "data": None, "wrap_info": {"token": "hvs.w", "ttl": 300}})
     outcome = strongroom(*words, VAULT_WRAP_TTL="5m")
     assert (outcome.code, outcome.out) == (2, "")
     assert outcome.err.startswith("The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests")
@@ -238,8 +247,8 @@ def test_wrapped_response_is_not_treated_as_empty(strongroom, vault: FakeVault, 
 
 @pytest.mark.integration
 def test_interrupted_log_stream_is_reported_by_monitor_and_debug(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/health", {"sealed": False})
-    vault.answer("GET", "sys/monitor", b"4\r\none\n\r\n9\r\ntw", Transfer_Encoding="chunked")
+    vault.add_response("GET", "sys/health", {"sealed": False})
+    vault.add_response("GET", "sys/monitor", b"4\r\none\n\r\n9\r\ntw", Transfer_Encoding="chunked")
     outcome = strongroom("monitor")
     assert (outcome.code, outcome.out) == (2, "one\n")
     assert outcome.err == "The log stream was interrupted: the server's response is truncated\n"
@@ -250,13 +259,13 @@ def test_interrupted_log_stream_is_reported_by_monitor_and_debug(strongroom, vau
 
 
 def test_debug_shows_its_progress_on_a_terminal(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/health", {"sealed": False})
+    vault.add_response("GET", "sys/health", {"sealed": False})
     flags = ("-duration=20ms", f"-output={tmp_path}/bundle", "-target=server-status")
     assert "\rCollecting: " in strongroom("debug", *flags, is_terminal=True).err
 
 
 def test_debug_writes_a_directory_or_a_private_archive(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/health", {"sealed": False})
+    vault.add_response("GET", "sys/health", {"sealed": False})
     directory = tmp_path / "bundle"
     flags = ["-duration=0", "-compress=false", f"-output={directory}", "-target=server-status"]
     assert strongroom("debug", *flags).out == f"Success! Bundle written to: {directory}\n"
@@ -270,9 +279,9 @@ def test_debug_writes_a_directory_or_a_private_archive(strongroom, vault: FakeVa
 
 def test_incomplete_debug_bundle_gets_a_warning(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     error_body = {"errors": ["1 error occurred:\n\t* permission denied\n\n"]}
-    vault.answer("GET", "sys/health", {"sealed": False})
+    vault.add_response("GET", "sys/health", {"sealed": False})
     for path in ("sys/metrics", "sys/host-info", "sys/pprof/goroutine", "sys/pprof/heap", "sys/pprof/profile"):
-        vault.answer("GET", path, error_body, status=403)
+        vault.add_response("GET", path, error_body, status=403)
     targets = [f"-target={name}" for name in ("server-status", "metrics", "host", "pprof")]
     outcome = strongroom("debug", "-duration=0", f"-output={tmp_path}/bundle", *targets)
     assert outcome.code == 0
@@ -286,14 +295,14 @@ def test_debug_bundle_keeps_data_collected_before_an_interruption(
     strongroom, vault: FakeVault, tmp_path: Path, monkeypatch, interruption: type[BaseException] | None
 ) -> None:
     """The interruption is Ctrl-C, or a server crash, which may be the very thing under investigation."""
-    vault.answer("GET", "sys/health", {"sealed": False})
+    vault.add_response("GET", "sys/health", {"sealed": False})
 
     def sleep(_seconds: float) -> None:
         if interruption is not None:
             raise interruption
-        vault.answers.clear()
+        vault.responses.clear()
         # a truncated response, as from a crashing server
-        vault.answer("GET", "sys/health", b"", Transfer_Encoding="chunked")
+        vault.add_response("GET", "sys/health", b"", Transfer_Encoding="chunked")
 
     monkeypatch.setattr(time, "sleep", sleep)
     directory = tmp_path / "bundle"
@@ -309,10 +318,10 @@ def test_debug_bundle_keeps_data_collected_before_an_interruption(
 @pytest.mark.integration
 def test_default_debug_bundle_contains_every_target(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     for path in ("config/state/sanitized", "host-info", "metrics", "ha-status", "in-flight-req", "health"):
-        vault.answer("GET", f"sys/{path}", {"path": path})
-    vault.answer("GET", "sys/monitor", b"one\ntwo\n")
+        vault.add_response("GET", f"sys/{path}", {"path": path})
+    vault.add_response("GET", "sys/monitor", b"one\ntwo\n")
     for name in ("goroutine", "heap", "profile"):
-        vault.answer("GET", f"sys/pprof/{name}", name.encode())
+        vault.add_response("GET", f"sys/pprof/{name}", name.encode())
     directory = tmp_path / "bundle"
     outcome = strongroom("debug", "-duration=1s", "-compress=false", f"-output={directory}")
     assert (outcome.code, outcome.err) == (0, "")

@@ -34,11 +34,11 @@ existing unseal keys shares. See "vault operator rekey" for more information.
 
 
 def test_init_prints_the_unseal_keys_and_root_token(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {"recovery_seal": False})
-    vault.answer("PUT", "sys/init", INIT)
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": False})
+    vault.add_response("PUT", "sys/init", INIT)
     outcome = strongroom("operator", "init", "-key-shares=2", "-t", "2", VAULT_TOKEN="")
     assert (outcome.code, outcome.out) == (0, INIT_TEXT)
-    assert vault.asked[1].json == {
+    assert vault.requests[1].json == {
         "secret_shares": 2,
         "secret_threshold": 2,
         "pgp_keys": None,
@@ -75,8 +75,8 @@ class FullDiskStream(io.StringIO):
 def test_keys_are_printed_to_the_terminal_if_stdout_is_a_full_disk(
     vault: FakeVault, stderr: type[io.StringIO], expected: str
 ) -> None:
-    vault.answer("GET", "sys/seal-status", {"recovery_seal": False})
-    vault.answer("PUT", "sys/init", INIT)
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": False})
+    vault.add_response("PUT", "sys/init", INIT)
     streams = Streams(io.BytesIO(), FullDiskStream(), stderr())
     with pytest.raises(OutputFailed, match="no space left on device"):
         run(["operator", "init", "-n=2", "-t=2"], {"VAULT_ADDR": vault.address}, streams, "vault")
@@ -84,24 +84,24 @@ def test_keys_are_printed_to_the_terminal_if_stdout_is_a_full_disk(
 
 
 def test_init_with_auto_unseal_requests_recovery_keys(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {"recovery_seal": True, "type": "static"})
-    vault.answer("PUT", "sys/init", {"recovery_keys_base64": ["qg=="], "root_token": "hvs.root", "keys": []})
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": True, "type": "static"})
+    vault.add_response("PUT", "sys/init", {"recovery_keys_base64": ["qg=="], "root_token": "hvs.root", "keys": []})
     out = strongroom("operator", "init").out
-    assert vault.asked[1].json["secret_shares"] == 0
-    assert vault.asked[1].json["recovery_shares"] == 5
+    assert vault.requests[1].json["secret_shares"] == 0
+    assert vault.requests[1].json["recovery_shares"] == 5
     assert out == (
         "Recovery Key 1: qg==\n\nInitial Root Token: hvs.root\n\nSuccess! Vault is initialized\n\n"
         "Recovery key initialized with 5 key shares and a key threshold of 3. Please\n"
         "securely distribute the key shares printed above.\n"
     )
     strongroom("operator", "init", "-key-shares=3")
-    assert vault.asked[3].json["secret_shares"] == vault.asked[3].json["recovery_shares"] == 3
+    assert vault.requests[3].json["secret_shares"] == vault.requests[3].json["recovery_shares"] == 3
 
 
 @pytest.mark.parametrize("output_format", ["table", "json"])
 def test_init_without_a_root_token_prints_the_keys_and_fails(strongroom, vault: FakeVault, output_format) -> None:
-    vault.answer("GET", "sys/seal-status", {"type": "shamir"})
-    vault.answer("PUT", "sys/init", INIT | {"root_token": "", "warnings": ["disk full"]})
+    vault.add_response("GET", "sys/seal-status", {"type": "shamir"})
+    vault.add_response("PUT", "sys/init", INIT | {"root_token": "", "warnings": ["disk full"]})
     result = strongroom("operator", "init", f"-format={output_format}")
     assert result.code == 2
     assert "qg==" in result.out
@@ -111,8 +111,8 @@ def test_init_without_a_root_token_prints_the_keys_and_fails(strongroom, vault: 
 
 
 def test_init_status_sets_the_exit_code(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/init", {"initialized": False})
-    vault.answer("GET", "sys/init", {"initialized": True})
+    vault.add_response("GET", "sys/init", {"initialized": False})
+    vault.add_response("GET", "sys/init", {"initialized": True})
     assert strongroom("operator", "init", "-status").code == 2
     outcome = strongroom("operator", "init", "-status")
     assert (outcome.code, outcome.out) == (0, "Vault is initialized\n")
@@ -120,8 +120,8 @@ def test_init_status_sets_the_exit_code(strongroom, vault: FakeVault) -> None:
 
 
 def test_init_reads_binary_base64_and_armored_pgp_keys(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/seal-status", {"recovery_seal": False})
-    vault.answer("PUT", "sys/init", INIT)
+    vault.add_response("GET", "sys/seal-status", {"recovery_seal": False})
+    vault.add_response("PUT", "sys/init", INIT)
     raw = bytes([0x99, 1, 2, 3])
     binary, text, armored = tmp_path / "binary", tmp_path / "text", tmp_path / "armored"
     binary.write_bytes(raw)
@@ -131,7 +131,7 @@ def test_init_reads_binary_base64_and_armored_pgp_keys(strongroom, vault: FakeVa
         f"-----BEGIN PGP PUBLIC KEY BLOCK-----\nComment: x\n\n{encoded}\n=abcd\n-----END PGP PUBLIC KEY BLOCK-----\n",
     )
     strongroom("operator", "init", "-n=3", f"-pgp-keys={binary},@{text}", "-pgp-keys", str(armored))
-    assert vault.asked[1].json["pgp_keys"] == [encoded] * 3
+    assert vault.requests[1].json["pgp_keys"] == [encoded] * 3
     outcome = strongroom("operator", "init", "-pgp-keys=/nonexistent")
     assert (outcome.code, outcome.err) == (
         1,
@@ -141,8 +141,8 @@ def test_init_reads_binary_base64_and_armored_pgp_keys(strongroom, vault: FakeVa
 
 def test_key_status_and_rotate_print_the_key_term(strongroom, vault: FakeVault) -> None:
     status = {"term": 2, "install_time": "2026-11-23T19:34:03.093147384Z", "encryptions": 1}
-    vault.answer("GET", "sys/key-status", {"data": status})
-    vault.answer("PUT", "sys/rotate", status=204)
+    vault.add_response("GET", "sys/key-status", {"data": status})
+    vault.add_response("PUT", "sys/rotate", status=204)
     table = "Key Term            2\nInstall Time        23 Nov 26 19:34 UTC\nEncryption Count    1\n"
     assert strongroom("operator", "key-status").out == table
     assert strongroom("operator", "rotate").out == "Success! Rotated key\n\n" + table
@@ -152,8 +152,8 @@ def test_key_status_and_rotate_print_the_key_term(strongroom, vault: FakeVault) 
 def test_rekey_prints_its_progress_and_the_new_keys(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 2, "n": 3, "progress": 0, "required": 2}
     status |= {"pgp_fingerprints": None, "backup": False, "verification_required": False}
-    vault.answer("PUT", "sys/rekey/init", status)
-    vault.answer("GET", "sys/rekey/init", status)
+    vault.add_response("PUT", "sys/rekey/init", status)
+    vault.add_response("GET", "sys/rekey/init", status)
     outcome = strongroom("operator", "rekey", "-init", "-key-shares=3", "-key-threshold=2")
     assert outcome.err.startswith("WARNING! If you lose the keys after they are returned, there is no recovery.\n")
     assert outcome.out == (
@@ -167,7 +167,9 @@ def test_rekey_prints_its_progress_and_the_new_keys(strongroom, vault: FakeVault
         "Verification Required    false\n"
     )
     assert strongroom("operator", "rekey", "a2V5").err == "Missing nonce value: specify it via the -nonce flag\n"
-    vault.answer("PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": ["aa"], "keys_base64": ["qg=="]})
+    vault.add_response(
+        "PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": ["aa"], "keys_base64": ["qg=="]}
+    )
     assert strongroom("operator", "rekey", "-nonce=n1", "-", stdin=b"a2V5\n").out == (
         "\nKey 1: qg==\n\nOperation nonce: n1\n\n"
         "Vault unseal keys rekeyed to 3 key shares and a key threshold of 2. Please\n"
@@ -175,19 +177,21 @@ def test_rekey_prints_its_progress_and_the_new_keys(strongroom, vault: FakeVault
         "restarted, or stopped, you must supply at least 2 of these keys to unseal it\n"
         "before it can start servicing requests.\n"
     )
-    assert vault.asked[-1].json == {"key": "a2V5", "nonce": "n1"}
+    assert vault.requests[-1].json == {"key": "a2V5", "nonce": "n1"}
 
 
 def test_rekey_prints_the_servers_warnings(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/rekey/init", {"nonce": "n1", "started": True, "warnings": ["Links keep their keys."]})
+    vault.add_response(
+        "PUT", "sys/rekey/init", {"nonce": "n1", "started": True, "warnings": ["Links keep their keys."]}
+    )
     assert "* Links keep their keys." in strongroom("operator", "rekey", "-init").err
 
 
 def test_rekey_with_auto_unseal_explains_that_no_unseal_keys_are_generated(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 1, "n": 1, "progress": 0, "required": 1}
-    vault.answer("PUT", "sys/rekey/init", status)
-    vault.answer("GET", "sys/rekey/init", status)
-    vault.answer("PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": [], "keys_base64": []})
+    vault.add_response("PUT", "sys/rekey/init", status)
+    vault.add_response("GET", "sys/rekey/init", status)
+    vault.add_response("PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": [], "keys_base64": []})
     stderr = strongroom("operator", "rekey", "-init", "-key-shares=5", "-key-threshold=3").err
     assert "so no unseal keys are generated" in " ".join(stderr.split())
     assert "-target=recovery" in stderr
@@ -197,10 +201,10 @@ def test_rekey_with_auto_unseal_explains_that_no_unseal_keys_are_generated(stron
 
 
 def test_recovery_rekey_does_not_describe_the_keys_as_unseal_keys(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/rekey-recovery-key/init", {"nonce": "n1", "started": True, "t": 2, "n": 3})
+    vault.add_response("GET", "sys/rekey-recovery-key/init", {"nonce": "n1", "started": True, "t": 2, "n": 3})
     completed = {"complete": True, "nonce": "n1", "keys_base64": ["qg=="], "verification_required": True}
     for body in (completed, {**completed, "verification_required": False}):
-        vault.answer("PUT", "sys/rekey-recovery-key/update", body)
+        vault.add_response("PUT", "sys/rekey-recovery-key/update", body)
     for _ in range(2):
         out = strongroom("operator", "rekey", "-target=recovery", "-nonce=n1", "a2V5").out
         assert "key shares printed above." in " ".join(out.split())
@@ -221,15 +225,15 @@ def test_rekey_flags_select_the_api_path(strongroom, vault: FakeVault) -> None:
         strongroom("operator", "rekey", *words)
         assert vault.paths()[-1] == expected_request
     assert strongroom("operator", "rekey", "-init", "-target=foo").err == "Unknown target: foo\n"
-    vault.answer("GET", "sys/rekey/init", {"started": False})
+    vault.add_response("GET", "sys/rekey/init", {"started": False})
     outcome = strongroom("operator", "rekey", "-nonce=x", "a2V5")
     assert (outcome.code, outcome.err.startswith("No rekey is in progress.")) == (1, True)
 
 
 def test_generate_root_prints_the_otp_and_the_encoded_token(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "progress": 0, "required": 3, "complete": False, "otp_length": 28}
-    vault.answer("PUT", "sys/generate-root/attempt", {**status, "otp": "O" * 28})
-    vault.answer("GET", "sys/generate-root/attempt", status)
+    vault.add_response("PUT", "sys/generate-root/attempt", {**status, "otp": "O" * 28})
+    vault.add_response("GET", "sys/generate-root/attempt", status)
     outcome = strongroom("operator", "generate-root", "-init")
     assert outcome.err.startswith("A One-Time-Password has been generated for you and is shown in the OTP field.\n")
     assert outcome.out == (
@@ -237,17 +241,17 @@ def test_generate_root_prints_the_otp_and_the_encoded_token(strongroom, vault: F
         f"OTP           {'O' * 28}\nOTP Length    28\n"
     )
     completed = {**status, "progress": 3, "complete": True, "encoded_token": "abc", "encoded_root_token": "abc"}
-    vault.answer("PUT", "sys/generate-root/update", completed)
+    vault.add_response("PUT", "sys/generate-root/update", completed)
     out = strongroom("operator", "generate-root", "-nonce=n1", "a2V5").out
     assert "Progress         3/3\nComplete         true\nEncoded Token    abc\n" in out
     assert "Root Token" not in out
     assert len(strongroom("operator", "generate-root", "-generate-otp").out) == 28
-    vault.answer("DELETE", "sys/generate-root/attempt", status=204)
+    vault.add_response("DELETE", "sys/generate-root/attempt", status=204)
     assert strongroom("operator", "generate-root", "-cancel").code == 0
 
 
 def test_generate_root_without_an_attempt_suggests_init(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/generate-root/attempt", {"started": False, "otp_length": 28})
+    vault.add_response("GET", "sys/generate-root/attempt", {"started": False, "otp_length": 28})
     outcome = strongroom("operator", "generate-root", "a2V5")
     assert outcome.code == 1
     assert 'running "vault\noperator generate-root -init"' in outcome.err
@@ -275,7 +279,7 @@ def test_generate_root_decode_validates_its_arguments(strongroom) -> None:
 
 def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
     node = {"hostname": "vm", "api_address": "http://a", "cluster_address": "https://a", "active_node": True}
-    vault.answer("GET", "sys/ha-status", {"nodes": [{**node, "version": "1.15.2", "last_echo": None}]})
+    vault.add_response("GET", "sys/ha-status", {"nodes": [{**node, "version": "1.15.2", "last_echo": None}]})
     assert strongroom("operator", "members").out == (
         "Host Name    API Address    Cluster Address    Active Node    Version    Upgrade Version    Last Echo\n"
         "---------    -----------    ---------------    -----------    -------    ---------------    ---------\n"
@@ -285,13 +289,13 @@ def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
 
 def test_members_lists_the_changes_of_leader(strongroom, vault: FakeVault) -> None:
     change = {"time": "2030-01-02T03:04:05.678Z", "node_id": "n1", "previous_node_id": "n0"}
-    vault.answer("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})
+    vault.add_response("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})
     output = strongroom("operator", "members", "-leader-changes").out
     assert output.splitlines()[2].split() == ["2030-01-02T03:04:05Z", "n1", "n0"]
 
 
 def test_members_reports_a_server_that_does_not_record_changes_of_leader(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/ha-status", {"nodes": []})
+    vault.add_response("GET", "sys/ha-status", {"nodes": []})
     assert "does not record" in strongroom("operator", "members", "-leader-changes").err
 
 
@@ -301,7 +305,7 @@ def test_members_table_fits_the_terminal_width(strongroom, vault: FakeVault) -> 
     node |= {"disk_free_bytes": 12_300_000_000, "lag_entries": 0, "lag_seconds": 0}
     standby = {**node, "node_id": "node-2", "active_node": False, "last_echo": "2999-01-01T00:00:00.123456789Z"}
     standby["version"] = "1.21.0+strongroom.0.2.20261226180742.srcd00c3452.ent"
-    vault.answer("GET", "sys/ha-status", {"nodes": [node, standby]})
+    vault.add_response("GET", "sys/ha-status", {"nodes": [node, standby]})
     assert strongroom("operator", "members", is_terminal=True).out.splitlines() == [
         "Node      State      API Address      Version           Disk       Lag    Seen",
         "----      -----      -----------      -------           ----       ---    ----",
@@ -312,27 +316,27 @@ def test_members_table_fits_the_terminal_width(strongroom, vault: FakeVault) -> 
 
 def test_raft_list_peers_remove_promote_demote_and_join(strongroom, vault: FakeVault) -> None:
     server = {"node_id": "n1", "address": "127.0.0.1:8201", "leader": True, "voter": True}
-    vault.answer("GET", "sys/storage/raft/configuration", {"data": {"config": {"servers": [server]}}})
+    vault.add_response("GET", "sys/storage/raft/configuration", {"data": {"config": {"servers": [server]}}})
     assert strongroom("operator", "raft", "list-peers").out == (
         "Node    Address           State     Voter\n"
         "----    -------           -----     -----\n"
         "n1      127.0.0.1:8201    leader    true\n"
     )
     for verb in ("remove-peer", "promote", "demote"):
-        vault.answer("PUT", f"sys/storage/raft/{verb}", status=204)
+        vault.add_response("PUT", f"sys/storage/raft/{verb}", status=204)
         assert "successfully!" in strongroom("operator", "raft", verb, "n1").out
-        assert vault.asked[-1].json == {"server_id": "n1"}
-    vault.answer("PUT", "sys/storage/raft/remove-peer", status=204, X_Strongroom_Warning="no node was removed")
-    vault.answers["PUT", "sys/storage/raft/remove-peer"].pop(0)
+        assert vault.requests[-1].json == {"server_id": "n1"}
+    vault.add_response("PUT", "sys/storage/raft/remove-peer", status=204, X_Strongroom_Warning="no node was removed")
+    vault.responses["PUT", "sys/storage/raft/remove-peer"].pop(0)
     outcome = strongroom("operator", "raft", "remove-peer", "n9")
     assert (outcome.code, outcome.out, outcome.err) == (0, "", "no node was removed\n")
     assert strongroom("operator", "raft", "promote").err.startswith("Incorrect arguments (expected 1, got 0)\nUsage: ")
-    vault.answer("POST", "sys/storage/raft/join", {"joined": True})
+    vault.add_response("POST", "sys/storage/raft/join", {"joined": True})
     assert strongroom("operator", "raft", "join", "http://a").out.endswith("Joined    true\n")
-    vault.answer("POST", "sys/storage/raft/join", {"joined": True}, X_Strongroom_Warning="it stays where it is")
-    vault.answers["POST", "sys/storage/raft/join"].pop(0)
+    vault.add_response("POST", "sys/storage/raft/join", {"joined": True}, X_Strongroom_Warning="it stays where it is")
+    vault.responses["POST", "sys/storage/raft/join"].pop(0)
     assert strongroom("operator", "raft", "join", "provider=aws tag=x").err == "it stays where it is\n"
-    assert vault.asked[-1].json["auto_join"] == "provider=aws tag=x"
+    assert vault.requests[-1].json["auto_join"] == "provider=aws tag=x"
 
 
 def test_list_peers_fails_without_raft_storage(strongroom, vault: FakeVault) -> None:
@@ -344,7 +348,7 @@ def test_list_peers_fails_without_raft_storage(strongroom, vault: FakeVault) -> 
 def test_autopilot_state_and_set_config(strongroom, vault: FakeVault) -> None:
     server = {"id": "n1", "name": "n1", "address": "a:1", "status": "leader", "node_status": "alive", "healthy": True}
     state = {"healthy": True, "failure_tolerance": 0, "leader": "n1", "voters": ["n1"], "servers": {"n1": server}}
-    vault.answer("GET", "sys/storage/raft/autopilot/state", {"data": state})
+    vault.add_response("GET", "sys/storage/raft/autopilot/state", {"data": state})
     out = strongroom("operator", "raft", "autopilot", "state").out
     assert out.startswith("Healthy:                         true\nFailure Tolerance:               0\n")
     assert "Servers:\n   n1\n      Name:              n1\n      Address:           a:1\n" in out
@@ -352,10 +356,10 @@ def test_autopilot_state_and_set_config(strongroom, vault: FakeVault) -> None:
     body = json.loads(strongroom("operator", "raft", "autopilot", "state", "-format=json").out)
     assert body["FailureTolerance"] == 0
     assert body["Servers"]["n1"]["ID"] == "n1"
-    vault.answer("PUT", "sys/storage/raft/autopilot/configuration", status=204)
+    vault.add_response("PUT", "sys/storage/raft/autopilot/configuration", status=204)
     flags = ["-cleanup-dead-servers=false", "-min-quorum=3", "-last-contact-threshold=10s"]
     strongroom("operator", "raft", "autopilot", "set-config", *flags)
-    assert vault.asked[-1].json == {"min_quorum": 3, "last_contact_threshold": "10s", "cleanup_dead_servers": False}
+    assert vault.requests[-1].json == {"min_quorum": 3, "last_contact_threshold": "10s", "cleanup_dead_servers": False}
 
 
 def test_diagnose_needs_a_configuration(strongroom) -> None:
@@ -368,9 +372,9 @@ SEAL = {"type": "shamir", "initialized": True, "sealed": True, "t": 2, "n": 3, "
 
 
 def test_duplicate_unseal_share_gets_a_warning(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0})
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1})
-    vault.answer("PUT", "sys/unseal", {**SEAL, "progress": 1})
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 0})
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 1})
+    vault.add_response("PUT", "sys/unseal", {**SEAL, "progress": 1})
     assert strongroom("operator", "unseal", "a").err == ""
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 0
@@ -379,25 +383,25 @@ def test_duplicate_unseal_share_gets_a_warning(strongroom, vault: FakeVault) -> 
 
 
 def test_last_share_from_stdin_reports_that_the_node_is_joining(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1})
-    vault.answer("PUT", "sys/unseal", {**SEAL, "progress": 0})
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 1})
+    vault.add_response("PUT", "sys/unseal", {**SEAL, "progress": 0})
     outcome = strongroom("operator", "unseal", "-", stdin=b"share\n")
-    assert (outcome.code, vault.asked[1].json["key"]) == (0, "share")
+    assert (outcome.code, vault.requests[1].json["key"]) == (0, "share")
     assert "this node is joining its cluster" in outcome.err
 
 
 def test_unseal_of_an_uninitialized_node_advises_against_init(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEAL, "initialized": False, "progress": 0})
-    vault.answer("PUT", "sys/unseal", {"errors": ["Vault is not initialized"]}, status=400)
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "initialized": False, "progress": 0})
+    vault.add_response("PUT", "sys/unseal", {"errors": ["Vault is not initialized"]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 2
     assert "do not initialize it" in outcome.err
 
 
 def test_mismatched_unseal_shares_get_a_hint(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1})
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0})
-    vault.answer("PUT", "sys/unseal", {"errors": ["all parts must be the same length"]}, status=400)
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 1})
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 0})
+    vault.add_response("PUT", "sys/unseal", {"errors": ["all parts must be the same length"]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 2
     assert "* all parts must be the same length\n\nThese shares do not combine" in outcome.err
@@ -416,7 +420,7 @@ def test_join_certificate_error_gets_a_hint(
     strongroom, vault: FakeVault, address: str, flags: list[str], tls_error: str, hint: str
 ) -> None:
     reason = f"failed to join raft cluster: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {tls_error}"
-    vault.answer("POST", "sys/storage/raft/join", {"errors": [reason]}, status=400)
+    vault.add_response("POST", "sys/storage/raft/join", {"errors": [reason]}, status=400)
     outcome = strongroom("operator", "raft", "join", *flags, address)
     assert outcome.code == 2
     assert hint in " ".join(outcome.err.split())
@@ -429,6 +433,6 @@ def test_join_rejects_a_path_in_place_of_pem(strongroom, vault: FakeVault, tmp_p
         assert outcome.err.endswith(f"write -{flag}=@PATH\n")
     path = tmp_path / "ca.pem"
     path.write_bytes("-----BEGIN CERTIFICATE-----\n".encode("utf-16"))
-    vault.answer("POST", "sys/storage/raft/join", {"joined": True})
+    vault.add_response("POST", "sys/storage/raft/join", {"joined": True})
     strongroom("operator", "raft", "join", f"-leader-ca-cert=@{path}", "https://a")
-    assert [request.json["leader_ca_cert"] for request in vault.asked] == ["-----BEGIN CERTIFICATE-----\n"]
+    assert [request.json["leader_ca_cert"] for request in vault.requests] == ["-----BEGIN CERTIFICATE-----\n"]

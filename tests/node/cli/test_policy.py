@@ -15,12 +15,12 @@ RULES = 'path "secret/data/Grüße" {\n  capabilities = ["read"]\n}\n'
 def test_policy_file_is_decoded_by_its_byte_order_mark(
     strongroom, vault: FakeVault, tmp_path: Path, encoding: str
 ) -> None:
-    vault.answer("PUT", "sys/policies/acl/app", status=204)
+    vault.add_response("PUT", "sys/policies/acl/app", status=204)
     path = tmp_path / "p.hcl"
     path.write_bytes(RULES.encode(encoding))
     assert strongroom("policy", "write", "app", str(path)).code == 0
     assert strongroom("policy", "write", "app", "-", stdin=path.read_bytes()).code == 0
-    assert [request.json for request in vault.asked if request.method == "PUT"] == [{"policy": RULES}] * 2
+    assert [request.json for request in vault.requests if request.method == "PUT"] == [{"policy": RULES}] * 2
 
 
 def test_non_utf8_policy_is_rejected_from_file_and_stdin(strongroom, vault: FakeVault, tmp_path: Path) -> None:
@@ -31,7 +31,7 @@ def test_non_utf8_policy_is_rejected_from_file_and_stdin(strongroom, vault: Fake
     from_input = strongroom("policy", "write", "app", "-", stdin=path.read_bytes())
     assert from_input.err == "standard input is not UTF-8: line 2 has the byte 0xfc\n"
     assert 0 not in {from_file.code, from_input.code}
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 @pytest.mark.parametrize(
@@ -56,8 +56,8 @@ def test_policy_path_without_a_kv_v2_prefix_gets_a_warning(
     strongroom, vault: FakeVault, path: str, is_misplaced: bool
 ) -> None:
     engines = {"secret/": {"type": "kv", "options": {"version": "2"}}, "old/": {"type": "kv", "options": None}}
-    vault.answer("GET", "sys/internal/ui/mounts", {"data": {"secret": engines, "auth": {}}})
-    vault.answer("PUT", "sys/policies/acl/app", status=204)
+    vault.add_response("GET", "sys/internal/ui/mounts", {"data": {"secret": engines, "auth": {}}})
+    vault.add_response("PUT", "sys/policies/acl/app", status=204)
     rules = f'path "{path}" {{\n  capabilities = ["read"]\n}}\n'
     outcome = strongroom("policy", "write", "app", "-", stdin=rules.encode())
     assert (outcome.code, outcome.out) == (0, "Success! Uploaded policy: app\n")
@@ -66,14 +66,14 @@ def test_policy_path_without_a_kv_v2_prefix_gets_a_warning(
 
 
 def test_policy_is_written_if_mounts_cannot_be_listed(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/internal/ui/mounts", {"errors": ["permission denied"]}, status=403)
-    vault.answer("PUT", "sys/policies/acl/app", status=204)
+    vault.add_response("GET", "sys/internal/ui/mounts", {"errors": ["permission denied"]}, status=403)
+    vault.add_response("PUT", "sys/policies/acl/app", status=204)
     assert strongroom("policy", "write", "app", "-", stdin=b"{{").err == ""
 
 
 def test_unknown_capability_error_lists_the_valid_ones(strongroom, vault: FakeVault) -> None:
     message = 'failed to parse policy: path "x": invalid capability "reed"'
-    vault.answer("PUT", "sys/policies/acl/app", {"errors": [message]}, status=400)
+    vault.add_response("PUT", "sys/policies/acl/app", {"errors": [message]}, status=400)
     outcome = strongroom("policy", "write", "app", "-", stdin=b'path "x" { capabilities = ["reed"] }')
     assert outcome.code == 2
     assert outcome.err.endswith(f'invalid capability "reed"\n\nCapabilities are: {CAPABILITIES}.\n')

@@ -53,9 +53,9 @@ def build_tar(files: dict[str, bytes], tar_format: int = tarfile.GNU_FORMAT, **o
 
 
 def test_save_writes_a_private_file_and_restore_uploads_it(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/storage/raft/snapshot", ARCHIVE)
-    vault.answer("PUT", "sys/storage/raft/snapshot", status=204)
-    vault.answer("PUT", "sys/storage/raft/snapshot-force", status=204)
+    vault.add_response("GET", "sys/storage/raft/snapshot", ARCHIVE)
+    vault.add_response("PUT", "sys/storage/raft/snapshot", status=204)
+    vault.add_response("PUT", "sys/storage/raft/snapshot-force", status=204)
     path = tmp_path / "backup.snap"
     assert strongroom(*SNAPSHOT, "save", str(path)).code == 0
     assert path.read_bytes() == ARCHIVE
@@ -63,14 +63,14 @@ def test_save_writes_a_private_file_and_restore_uploads_it(strongroom, vault: Fa
     assert [entry.name for entry in tmp_path.iterdir()] == ["backup.snap"]
     for flags in ([], ["-force"]):
         assert strongroom(*SNAPSHOT, "restore", *flags, str(path)).code == 0
-        assert vault.asked[-1].body == ARCHIVE
+        assert vault.requests[-1].body == ARCHIVE
     assert vault.paths()[-2:] == ["PUT sys/storage/raft/snapshot", "PUT sys/storage/raft/snapshot-force"]
     assert strongroom(*SNAPSHOT, "restore", "/nonexistent").code == 2
 
 
 def test_restore_describes_the_restored_snapshot(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     for path in ("snapshot", "snapshot-force"):
-        vault.answer("PUT", f"sys/storage/raft/{path}", status=204)
+        vault.add_response("PUT", f"sys/storage/raft/{path}", status=204)
     path = tmp_path / "backup.snap"
     path.write_bytes(ARCHIVE)
     success_message = (
@@ -87,13 +87,13 @@ def test_restore_describes_the_restored_snapshot(strongroom, vault: FakeVault, t
 
 
 def test_save_to_a_missing_directory_is_reported(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/storage/raft/snapshot", ARCHIVE)
+    vault.add_response("GET", "sys/storage/raft/snapshot", ARCHIVE)
     outcome = strongroom(*SNAPSHOT, "save", "/nodir/x")
     assert outcome.err == "Error taking the snapshot: open /nodir/x: no such file or directory\n"
 
 
 def test_a_failed_save_leaves_the_old_file(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/storage/raft/snapshot", {"errors": ["no"]}, status=500)
+    vault.add_response("GET", "sys/storage/raft/snapshot", {"errors": ["no"]}, status=500)
     path = tmp_path / "backup.snap"
     path.write_text("old")
     assert strongroom(*SNAPSHOT, "save", str(path)).code == 2
@@ -101,7 +101,7 @@ def test_a_failed_save_leaves_the_old_file(strongroom, vault: FakeVault, tmp_pat
 
 
 def test_save_follows_no_symlink_and_reuses_no_partial_file(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    vault.answer("GET", "sys/storage/raft/snapshot", ARCHIVE)
+    vault.add_response("GET", "sys/storage/raft/snapshot", ARCHIVE)
     target, path, partial = tmp_path / "mine", tmp_path / "backup.snap", tmp_path / "backup.snap.incomplete"
     target.write_text("precious")
     partial.symlink_to(target)
@@ -163,7 +163,7 @@ def test_truncated_download_fails_and_leaves_the_old_file(strongroom, tmp_path: 
 def test_save_leaves_no_file_after_a_full_disk_or_an_interrupt(
     strongroom, vault: FakeVault, tmp_path: Path, monkeypatch, failure: BaseException, message: str | None
 ) -> None:
-    vault.answer("GET", "sys/storage/raft/snapshot", ARCHIVE)
+    vault.add_response("GET", "sys/storage/raft/snapshot", ARCHIVE)
 
     def fsync(_descriptor: int) -> None:
         raise failure
@@ -202,8 +202,8 @@ def test_invalid_download_is_left_as_an_incomplete_file(strongroom, vault: FakeV
         build_tar({**files, "other": b"x"}),
         ARCHIVE + b"x",
     ):
-        vault.answers.clear()
-        vault.answer("GET", "sys/storage/raft/snapshot", invalid)
+        vault.responses.clear()
+        vault.add_response("GET", "sys/storage/raft/snapshot", invalid)
         outcome = strongroom(*SNAPSHOT, "save", str(tmp_path / "a.snap"))
         assert outcome.code == 2
         assert "incomplete snapshot" in outcome.err
@@ -214,15 +214,15 @@ def test_invalid_download_is_left_as_an_incomplete_file(strongroom, vault: FakeV
 def test_a_restore_follows_one_redirect_with_the_whole_file(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     path = tmp_path / "a.snap"
     path.write_bytes(ARCHIVE)
-    vault.answer("PUT", "sys/storage/raft/snapshot", status=307, Location=f"{vault.address}/v1/there")
-    vault.answer("PUT", "there", status=204)
+    vault.add_response("PUT", "sys/storage/raft/snapshot", status=307, Location=f"{vault.address}/v1/there")
+    vault.add_response("PUT", "there", status=204)
     assert strongroom(*SNAPSHOT, "restore", str(path)).code == 0
     assert vault.paths() == ["PUT sys/storage/raft/snapshot", "PUT there"]
-    assert [request.body for request in vault.asked] == [ARCHIVE, ARCHIVE]
-    assert vault.asked[1].headers["X-Vault-Token"]
-    vault.answers.clear()
+    assert [request.body for request in vault.requests] == [ARCHIVE, ARCHIVE]
+    assert vault.requests[1].headers["X-Vault-Token"]
+    vault.responses.clear()
     for api_path in ("sys/storage/raft/snapshot", "there"):
-        vault.answer("PUT", api_path, status=307, Location=f"{vault.address}/v1/there")
+        vault.add_response("PUT", api_path, status=307, Location=f"{vault.address}/v1/there")
     assert strongroom(*SNAPSHOT, "restore", str(path)).code == 2
 
 

@@ -13,11 +13,11 @@ VERIFY = ("operator", "raft", "snapshot", "verify")
 @pytest.mark.parametrize(("result", "code"), [("good", 0), ("bad", 1), ("not_verified", 2)])
 def test_the_file_is_uploaded_and_the_result_is_the_exit_code(strongroom, vault, tmp_path, result, code):
     verdict = msgspec.structs.asdict(Verdict(result=result, records=3))
-    vault.answer("PUT", "sys/storage/raft/snapshot-verify", {"data": verdict})
+    vault.add_response("PUT", "sys/storage/raft/snapshot-verify", {"data": verdict})
     file = tmp_path / "backup.snap"
     file.write_bytes(b"archive")
     outcome = strongroom(*VERIFY, "-format=json", str(file))
-    assert (outcome.code, json.loads(outcome.out), vault.asked[-1].body) == (code, verdict, b"archive")
+    assert (outcome.code, json.loads(outcome.out), vault.requests[-1].body) == (code, verdict, b"archive")
 
 
 def test_errors_name_their_cause(strongroom, tmp_path):

@@ -40,10 +40,10 @@ def home(tmp_path: Path) -> Path:
 
 
 def test_ca_mode_runs_ssh_with_a_temporary_signed_key(strongroom, vault: FakeVault, read_invocation, home) -> None:
-    vault.answer("PUT", "ssh/sign/ops", {"data": {"signed_key": "signed\n"}})
+    vault.add_response("PUT", "ssh/sign/ops", {"data": {"signed_key": "signed\n"}})
     outcome = strongroom("ssh", "-mode=ca", "-role=ops", "ubuntu@web-1", "-p", "2222", "show", "-format=json")
     assert (outcome.code, outcome.out, outcome.err) == (7, "", ""), "the exit code is that of ssh"
-    body = vault.asked[-1].json
+    body = vault.requests[-1].json
     assert (body["public_key"], body["valid_principals"]) == ("ssh-ed25519 AAAA ada@home\n", "ubuntu")
     assert body["extensions"]["permit-pty"] == ""
     words = read_invocation()["words"]
@@ -56,8 +56,8 @@ def test_ca_mode_runs_ssh_with_a_temporary_signed_key(strongroom, vault: FakeVau
 def test_host_key_mount_point_trusts_only_hosts_signed_by_its_ca(
     strongroom, vault: FakeVault, read_invocation, home
 ) -> None:
-    vault.answer("PUT", "team/ssh/sign/ops", {"data": {"signed_key": "signed"}})
-    vault.answer("GET", "hosts/config/ca", {"data": {"public_key": "ssh-rsa BBBB\n"}})
+    vault.add_response("PUT", "team/ssh/sign/ops", {"data": {"signed_key": "signed"}})
+    vault.add_response("GET", "hosts/config/ca", {"data": {"public_key": "ssh-rsa BBBB\n"}})
     options = ("-mount-point=team/ssh", "-host-key-mount-point=hosts/", "-host-key-hostnames=*.example.com")
     strongroom("ssh", "-mode=ca", "-role=ops", *options, "ubuntu@web-1.example.com")
     assert "@cert-authority *.example.com ssh-rsa BBBB\n" in read_invocation()["files"].values()
@@ -65,11 +65,11 @@ def test_host_key_mount_point_trusts_only_hosts_signed_by_its_ca(
 
 
 def test_otp_is_passed_to_sshpass_outside_the_process_list(strongroom, vault: FakeVault, read_invocation) -> None:
-    vault.answer("PUT", "ssh/lookup", {"data": {"roles": ["otp"]}})
-    vault.answer("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
+    vault.add_response("PUT", "ssh/lookup", {"data": {"roles": ["otp"]}})
+    vault.add_response("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
     path = os.environ["PATH"]
     assert strongroom("ssh", "-mode=otp", "ubuntu@127.0.0.1", PATH=path).code == 7
-    assert vault.asked[-1].json == {"username": "ubuntu", "ip": "127.0.0.1"}
+    assert vault.requests[-1].json == {"username": "ubuntu", "ip": "127.0.0.1"}
     assert read_invocation()["password"] == "s3cret\n"
     assert read_invocation()["words"][1:] == ["ssh", "ubuntu@127.0.0.1"]
     outcome = strongroom("ssh", "-mode=otp", "-role=otp", "ubuntu@127.0.0.1", PATH="/nowhere")
@@ -79,7 +79,7 @@ def test_otp_is_passed_to_sshpass_outside_the_process_list(strongroom, vault: Fa
 
 
 def test_no_exec_prints_only_the_credentials(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
+    vault.add_response("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
     outcome = strongroom("ssh", "-mode=otp", "-role=otp", "-no-exec", "-field=key", "ubuntu@127.0.0.1")
     assert (outcome.code, outcome.out) == (0, "s3cret")
 
@@ -97,8 +97,8 @@ def test_no_exec_prints_only_the_credentials(strongroom, vault: FakeVault) -> No
     ],
 )
 def test_invalid_ssh_invocation_is_rejected(strongroom, vault: FakeVault, words, reason) -> None:
-    vault.answer("PUT", "ssh/lookup", {"data": {"roles": []}})
-    vault.answer("PUT", "ssh/creds/r", {"data": {"key": "s3cret"}})
+    vault.add_response("PUT", "ssh/lookup", {"data": {"roles": []}})
+    vault.add_response("PUT", "ssh/creds/r", {"data": {"key": "s3cret"}})
     outcome = strongroom("ssh", *words)
     assert outcome.code
     assert reason in outcome.err

@@ -69,37 +69,37 @@ Raft Applied Index      29
 
 
 def test_sealed_status_prints_the_unseal_progress_and_exits_with_2(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", SEALED)
-    vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
+    vault.add_response("GET", "sys/seal-status", SEALED)
+    vault.add_response("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("status")
     assert (outcome.code, outcome.out, outcome.err) == (2, SEALED_TABLE, "")
 
 
 def test_unsealed_status_prints_the_cluster_and_ha_rows(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", UNSEALED)
-    vault.answer("GET", "sys/leader", LEADER)
+    vault.add_response("GET", "sys/seal-status", UNSEALED)
+    vault.add_response("GET", "sys/leader", LEADER)
     outcome = strongroom("status")
     assert (outcome.code, outcome.out) == (0, UNSEALED_TABLE)
 
 
 def test_standby_status_prints_the_active_node_address(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", UNSEALED)
-    vault.answer("GET", "sys/leader", {**LEADER, "is_self": False, "active_time": "0001-01-01T00:00:00Z"})
+    vault.add_response("GET", "sys/seal-status", UNSEALED)
+    vault.add_response("GET", "sys/leader", {**LEADER, "is_self": False, "active_time": "0001-01-01T00:00:00Z"})
     out = strongroom("status").out
     assert "HA Mode                 standby\nActive Node Address     http://127.0.0.1:8200\n" in out
     assert "Active Since" not in out
 
 
 def test_secondary_status_prints_the_replication_mode(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", UNSEALED)
-    vault.answer("GET", "sys/leader", {**LEADER, "replication_dr_mode": "secondary"})
+    vault.add_response("GET", "sys/seal-status", UNSEALED)
+    vault.add_response("GET", "sys/leader", {**LEADER, "replication_dr_mode": "secondary"})
     outcome = strongroom("status")
     assert (outcome.code, outcome.out) == (0, UNSEALED_TABLE + "DR Replication Mode     secondary\n")
 
 
 def test_auto_unseal_status_prints_the_recovery_seal(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**UNSEALED, "type": "awskms", "recovery_seal": True})
-    vault.answer("GET", "sys/leader", {"ha_enabled": False})
+    vault.add_response("GET", "sys/seal-status", {**UNSEALED, "type": "awskms", "recovery_seal": True})
+    vault.add_response("GET", "sys/leader", {"ha_enabled": False})
     out = strongroom("status").out
     assert "Seal Type                awskms\nRecovery Seal Type       shamir\n" in out
     assert "Total Recovery Shares    5\n" in out
@@ -107,10 +107,10 @@ def test_auto_unseal_status_prints_the_recovery_seal(strongroom, vault: FakeVaul
 
 def test_unavailable_seal_is_printed_with_its_retry_delay(strongroom, vault: FakeVault) -> None:
     unavailable = {"reason": "cannot connect: connection refused", "retry_seconds": 8}
-    vault.answer(
+    vault.add_response(
         "GET", "sys/seal-status", {**SEALED, "type": "transit", "recovery_seal": True, "seal_unavailable": unavailable}
     )
-    vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
+    vault.add_response("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("status")
     assert outcome.code == 2
     assert "Seal Unavailable            cannot connect: connection refused\n" in outcome.out
@@ -119,21 +119,21 @@ def test_unavailable_seal_is_printed_with_its_retry_delay(strongroom, vault: Fak
 
 
 def test_pending_seal_migration_is_printed(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEALED, "migration": True, "seal_unavailable": "odd"})
-    vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
+    vault.add_response("GET", "sys/seal-status", {**SEALED, "migration": True, "seal_unavailable": "odd"})
+    vault.add_response("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     assert "Seal Migration in Progress    true\nVersion" in strongroom("status").out
 
 
 def test_removal_from_the_cluster_is_printed(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEALED, "removed_from_cluster": True})
-    vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
+    vault.add_response("GET", "sys/seal-status", {**SEALED, "removed_from_cluster": True})
+    vault.add_response("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     assert "Storage Type            raft\nRemoved From Cluster    true\nHA Enabled" in strongroom("status").out
     assert '"removed_from_cluster": true' in strongroom("status", "-format=json").out
 
 
 def test_json_status_omits_empty_fields(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEALED, "cluster_name": ""})
-    vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
+    vault.add_response("GET", "sys/seal-status", {**SEALED, "cluster_name": ""})
+    vault.add_response("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("status", "-format=json")
     assert outcome.code == 2
     assert outcome.out.startswith('{\n  "type": "shamir",\n  "initialized": true,\n  "sealed": true,\n  "t": 3,\n')
@@ -151,12 +151,12 @@ def test_unreachable_server_exits_with_1(strongroom) -> None:
 
 
 def test_unseal_sends_the_key_or_a_reset(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/unseal", SEALED)
-    vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
+    vault.add_response("PUT", "sys/unseal", SEALED)
+    vault.add_response("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("operator", "unseal", "a2V5")
     assert (outcome.code, outcome.out) == (0, SEALED_TABLE)
     strongroom("operator", "unseal", "-reset")
-    assert [request.json for request in vault.asked if request.method == "PUT"] == [
+    assert [request.json for request in vault.requests if request.method == "PUT"] == [
         {"key": "a2V5", "reset": False, "migrate": False},
         {"reset": True},
     ]
@@ -167,12 +167,12 @@ def test_unseal_key_from_a_pipe_is_rejected(strongroom, vault: FakeVault) -> Non
     assert outcome.code == 1
     assert "you should run the unseal command from a terminal" in outcome.err.lower().replace("\n", " ")
     assert strongroom("operator", "unseal", "-non-interactive").code == 1
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_seal_and_step_down_print_success(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/seal", status=204)
-    vault.answer("PUT", "sys/step-down", status=204)
+    vault.add_response("PUT", "sys/seal", status=204)
+    vault.add_response("PUT", "sys/step-down", status=204)
     assert strongroom("operator", "seal").out == "Success! Vault is sealed.\n"
     assert strongroom("operator", "step-down").out == f"Success! Stepped down: {vault.address}\n"
 
@@ -188,8 +188,8 @@ def test_seal_and_step_down_print_success(strongroom, vault: FakeVault) -> None:
 def test_step_down_prints_the_address_of_the_former_active_node(
     strongroom, vault: FakeVault, is_self, api_address, expected
 ) -> None:
-    vault.answer("PUT", "sys/step-down", status=204)
+    vault.add_response("PUT", "sys/step-down", status=204)
     addresses = {"leader_address": api_address, "leader_cluster_address": "https://two:8201"}
-    vault.answer("GET", "sys/leader", {**LEADER, "is_self": is_self, **addresses})
+    vault.add_response("GET", "sys/leader", {**LEADER, "is_self": is_self, **addresses})
     assert strongroom("operator", "step-down").out == f"Success! Stepped down: {expected}\n"
     assert 'path "sys/step-down"' in strongroom("operator", "step-down", "-output-policy").out

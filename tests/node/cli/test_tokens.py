@@ -5,10 +5,10 @@ from support.fakes.vault import FakeVault
 
 
 def test_token_create_sends_its_flags(strongroom, vault: FakeVault) -> None:
-    vault.answer("POST", "auth/token/create", {"auth": {"client_token": "hvs.c"}})
+    vault.add_response("POST", "auth/token/create", {"auth": {"client_token": "hvs.c"}})
     flags = ["-policy=a", "-policy=b", "-ttl=1h", "-metadata=k=v", "-orphan", "-use-limit=5", "-display-name=ci"]
     assert strongroom("token", "create", *flags, "-renewable=false", "-field=token").out == "hvs.c"
-    assert vault.asked[0].json == {
+    assert vault.requests[0].json == {
         "policies": ["a", "b"],
         "meta": {"k": "v"},
         "ttl": "1h0m0s",
@@ -45,10 +45,10 @@ def test_token_lookup_renew_and_revoke_select_the_api_path(
     strongroom, vault: FakeVault, words: list[str], expected_request: str, body: object
 ) -> None:
     method, path = expected_request.split()
-    vault.answer(method, path, {"data": {}})
+    vault.add_response(method, path, {"data": {}})
     assert strongroom("token", *words).code == 0
     assert vault.paths() == [expected_request]
-    assert vault.asked[0].json == body
+    assert vault.requests[0].json == body
 
 
 @pytest.mark.parametrize(
@@ -68,11 +68,11 @@ def test_token_revoke_rejects_invalid_flag_combinations(
     outcome = strongroom("token", "revoke", *words)
     usage = "Usage: vault token revoke [options] [TOKEN | ACCESSOR]\n" if "arguments" in message else ""
     assert (outcome.code, outcome.err) == (1, f"{message}\n{usage}")
-    assert vault.asked == []
+    assert vault.requests == []
 
 
 def test_token_lookup_prints_a_table(strongroom, vault: FakeVault) -> None:
-    vault.answer(
+    vault.add_response(
         "GET", "auth/token/lookup-self", {"data": {"creation_ttl": 3600, "meta": None, "policies": ["root"], "ttl": 0}}
     )
     assert strongroom("token", "lookup").out == (
@@ -82,12 +82,12 @@ def test_token_lookup_prints_a_table(strongroom, vault: FakeVault) -> None:
 
 
 def test_token_capabilities_prints_sorted_capabilities(strongroom, vault: FakeVault) -> None:
-    vault.answer("POST", "sys/capabilities-self", {"data": {"capabilities": ["update", "read"]}})
-    vault.answer("POST", "sys/capabilities", {"capabilities": ["deny"]})
+    vault.add_response("POST", "sys/capabilities-self", {"data": {"capabilities": ["update", "read"]}})
+    vault.add_response("POST", "sys/capabilities", {"capabilities": ["deny"]})
     assert strongroom("token", "capabilities", "x").out == "read, update\n"
     assert strongroom("token", "capabilities", "-format=json", "x").out == '[\n  "read",\n  "update"\n]\n'
     assert strongroom("token", "capabilities", "t", "x").out == "deny\n"
-    assert vault.asked[-1].json == {"token": "t", "path": "x"}
+    assert vault.requests[-1].json == {"token": "t", "path": "x"}
 
 
 @pytest.mark.parametrize(
@@ -118,19 +118,21 @@ def test_token_capabilities_prints_sorted_capabilities(strongroom, vault: FakeVa
 def test_lease_revoke_flags_select_the_api_path(
     strongroom, vault: FakeVault, words: list[str], expected_request: str, body: object, message: str
 ) -> None:
-    vault.answer(*expected_request.split(), status=204)
+    vault.add_response(*expected_request.split(), status=204)
     outcome = strongroom("lease", "revoke", *words)
     assert (outcome.code, outcome.out) == (0, message + "\n")
-    assert vault.asked[0].json == body
+    assert vault.requests[0].json == body
 
 
 def test_lease_lookup_and_renew_print_the_ttl(strongroom, vault: FakeVault) -> None:
-    vault.answer("PUT", "sys/leases/lookup", {"data": {"id": "l", "ttl": 60}})
-    vault.answer("PUT", "sys/leases/renew", {"lease_id": "l", "lease_duration": 60, "renewable": True, "data": None})
+    vault.add_response("PUT", "sys/leases/lookup", {"data": {"id": "l", "ttl": 60}})
+    vault.add_response(
+        "PUT", "sys/leases/renew", {"lease_id": "l", "lease_duration": 60, "renewable": True, "data": None}
+    )
     assert strongroom("lease", "lookup", "l").out.endswith("ttl    1m\n")
     assert "lease_duration     1m" in strongroom("lease", "renew", "-increment=1m", "l").out
-    assert vault.asked[-1].json == {"increment": 60, "lease_id": "l"}
+    assert vault.requests[-1].json == {"increment": 60, "lease_id": "l"}
     strongroom("renew", "l", "30")
-    assert vault.asked[-1].json == {"increment": 30, "lease_id": "l"}
+    assert vault.requests[-1].json == {"increment": 30, "lease_id": "l"}
     assert strongroom("lease", "lookup").err == "Missing ID!\n"
     assert strongroom("lease", "revoke", "-force", "l").err == "Specifying -force requires also specifying -prefix\n"

@@ -20,8 +20,8 @@ def test_imported_key_is_wrapped_with_the_servers_wrapping_key(
     pem = private_key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
-    vault.answer("GET", "team/transit/wrapping_key", {"data": {"public_key": pem.decode()}})
-    vault.answer("PUT", f"team/transit/keys/orders/{action}", status=204)
+    vault.add_response("GET", "team/transit/wrapping_key", {"data": {"public_key": pem.decode()}})
+    vault.add_response("PUT", f"team/transit/keys/orders/{action}", status=204)
     file = tmp_path / "orders.key"
     file.write_text(base64.encodebytes(KEY).decode())
     for key_argument, stdin in ((f"@{file}", b""), ("-", file.read_bytes()), (base64.b64encode(KEY).decode(), b"")):
@@ -29,7 +29,7 @@ def test_imported_key_is_wrapped_with_the_servers_wrapping_key(
             "transit", command, "team/transit/keys/orders", key_argument, "type=aes256-gcm96", stdin=stdin
         )
         assert (outcome.code, outcome.err) == (0, "")
-        body = vault.asked[-1].json
+        body = vault.requests[-1].json
         assert (body["type"], body["hash_function"]) == ("aes256-gcm96", "SHA256")
         wrapped = base64.b64decode(body["ciphertext"])
         oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
@@ -50,4 +50,4 @@ def test_invalid_path_or_key_sends_no_request(strongroom, vault: FakeVault, path
     assert outcome.code == 1
     assert reason in outcome.err
     assert "s3cret" not in outcome.err
-    assert vault.asked == []
+    assert vault.requests == []

@@ -6,10 +6,10 @@ SEAL = {"type": "shamir", "initialized": True, "sealed": True, "t": 2, "n": 3, "
 
 
 def test_unseal_error_of_a_removed_node_does_not_report_wrong_shares(strongroom, vault: FakeVault) -> None:
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1, "removed_from_cluster": True})
-    vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0, "removed_from_cluster": True})
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 1, "removed_from_cluster": True})
+    vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 0, "removed_from_cluster": True})
     reason = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
-    vault.answer("PUT", "sys/unseal", {"errors": [reason]}, status=400)
+    vault.add_response("PUT", "sys/unseal", {"errors": [reason]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 2
     assert outcome.err.strip().endswith(reason)

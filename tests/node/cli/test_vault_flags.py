@@ -20,22 +20,22 @@ from strongroom_node.cli.commands import debug
 def test_unsupported_flag_fails_the_command_and_is_named_in_the_error(strongroom, vault: FakeVault, words):
     outcome = strongroom(*words)
     flag = next(word for word in words if word.startswith("-")).partition("=")[0]
-    assert (outcome.code, vault.asked) == (1, [])
+    assert (outcome.code, vault.requests) == (1, [])
     assert outcome.err.startswith(f"{flag} is not supported. ")
     assert "hvs.secret" not in outcome.err
 
 
 def test_an_empty_unsupported_flag_passes_and_an_ignored_one_warns(strongroom, vault: FakeVault):
-    vault.answer("PUT", "sys/storage/raft/autopilot/configuration", status=204)
+    vault.add_response("PUT", "sys/storage/raft/autopilot/configuration", status=204)
     outcome = strongroom("operator", "raft", "autopilot", "set-config", "-dr-token=", "-disable-upgrade-migration")
     assert outcome.code == 0
     assert outcome.err.startswith("WARNING! -disable-upgrade-migration has no effect.")
 
 
 def test_dr_token_replaces_the_token_of_a_raft_command(strongroom, vault: FakeVault):
-    vault.answer("PUT", "sys/storage/raft/remove-peer", status=204)
+    vault.add_response("PUT", "sys/storage/raft/remove-peer", status=204)
     assert strongroom("operator", "raft", "remove-peer", "-dr-token=hvs.operation", "n1").code == 0
-    assert vault.asked[-1].headers["X-Vault-Token"] == "hvs.operation"
+    assert vault.requests[-1].headers["X-Vault-Token"] == "hvs.operation"
 
 
 def test_a_local_command_accepts_connection_flags(strongroom, tmp_path):
@@ -45,15 +45,15 @@ def test_a_local_command_accepts_connection_flags(strongroom, tmp_path):
 
 
 def test_token_capabilities_accepts_an_accessor(strongroom, vault: FakeVault):
-    vault.answer("POST", "sys/capabilities-accessor", {"data": {"capabilities": ["read", "list"]}})
+    vault.add_response("POST", "sys/capabilities-accessor", {"data": {"capabilities": ["read", "list"]}})
     assert strongroom("token", "capabilities", "-accessor", "abc", "secret/a").out == "list, read\n"
-    assert vault.asked[0].json == {"accessor": "abc", "path": "secret/a"}
+    assert vault.requests[0].json == {"accessor": "abc", "path": "secret/a"}
     assert strongroom("token", "capabilities", "-accessor", "secret/a").code == 1
 
 
 @pytest.mark.parametrize(("increment", "code"), [("1h", 0), ("61m", 1)])
 def test_a_capped_renewal_fails_on_request(strongroom, vault: FakeVault, increment, code):
-    vault.answer("PUT", "auth/token/renew-self", {"auth": {"client_token": "t", "lease_duration": 3600}})
+    vault.add_response("PUT", "auth/token/renew-self", {"auth": {"client_token": "t", "lease_duration": 3600}})
     assert strongroom("token", "renew", f"-increment={increment}", "-fail-if-not-fulfilled").code == code
     assert strongroom("token", "renew", f"-increment={increment}").code == 0
 
@@ -61,30 +61,30 @@ def test_a_capped_renewal_fails_on_request(strongroom, vault: FakeVault, increme
 def test_mount_settings_are_sent_and_the_servers_warning_is_shown(strongroom, vault: FakeVault):
     flags = ["-identity-token-key=k", "-delegated-auth-accessors=a", "-override-pinned-version"]
     expected = {"identity_token_key": "k", "delegated_auth_accessors": ["a"], "override_pinned_version": True}
-    vault.answer("POST", "sys/mounts/kv", status=204, X_Strongroom_Warning="the key has no effect")
+    vault.add_response("POST", "sys/mounts/kv", status=204, X_Strongroom_Warning="the key has no effect")
     outcome = strongroom("secrets", "enable", *flags, "-trim-request-trailing-slashes", "-plugin-name=kv", "plugin")
     assert "the key has no effect" in outcome.err
-    assert vault.asked[-1].json["config"].items() >= (expected | {"trim_request_trailing_slashes": True}).items()
-    vault.answer("POST", "sys/mounts/auth/userpass/tune", {"warnings": ["tuned with a warning"]})
+    assert vault.requests[-1].json["config"].items() >= (expected | {"trim_request_trailing_slashes": True}).items()
+    vault.add_response("POST", "sys/mounts/auth/userpass/tune", {"warnings": ["tuned with a warning"]})
     assert "tuned with a warning" in strongroom("auth", "tune", "-trim-request-trailing-slashes=false", "userpass").err
-    assert vault.asked[-1].json["trim_request_trailing_slashes"] is False
+    assert vault.requests[-1].json["trim_request_trailing_slashes"] is False
 
 
 def test_a_plugin_is_reloaded_by_type(strongroom, vault: FakeVault):
-    vault.answer("PUT", "sys/plugins/reload/secret/kv", {"data": {}})
+    vault.add_response("PUT", "sys/plugins/reload/secret/kv", {"data": {}})
     assert strongroom("plugin", "reload", "-type=secret", "-plugin=kv").out == "Success! Reloaded plugin: kv\n"
     assert strongroom("plugin", "reload", "-type=secret", "-mounts=kv").err == "Cannot specify -type with -mounts\n"
 
 
 def test_plugin_registration_names_its_type_only_in_the_path(strongroom, vault: FakeVault):
     strongroom("plugin", "register", "-sha256=ab", "secret", "x")
-    assert vault.asked[0].path == "sys/plugins/catalog/secret/x"
-    assert vault.asked[0].json == {"command": "x", "sha256": "ab"}
+    assert vault.requests[0].path == "sys/plugins/catalog/secret/x"
+    assert vault.requests[0].json == {"command": "x", "sha256": "ab"}
 
 
 def test_container_settings_of_a_plugin_are_sent(strongroom, vault: FakeVault):
     strongroom("plugin", "register", "-oci_image=image", "-runtime=runsc", "-download", "secret", "x")
-    assert vault.asked[0].json.items() >= {"oci_image": "image", "runtime": "runsc", "download": True}.items()
+    assert vault.requests[0].json.items() >= {"oci_image": "image", "runtime": "runsc", "download": True}.items()
 
 
 def test_debug_collects_metrics_at_their_own_interval(strongroom, tmp_path, monkeypatch):

@@ -13,7 +13,7 @@ import time
 import pytest
 from cryptography import x509
 from support.fakes.scripted_http import ScriptedServer, fail, respond
-from support.samples.certificates import SERVER, Authority
+from support.samples.certificates import SERVER, SampleCA
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
@@ -378,7 +378,7 @@ async def test_the_hint_for_a_source_without_tls_names_its_flag(strongroom, monk
 
 @pytest.mark.integration
 async def test_the_source_has_its_own_tls_settings(strongroom, tmp_path):
-    ca = Authority(now=time.time() - 60)
+    ca = SampleCA(now=time.time() - 60)
     leaf, client = ca.issue("old", names=[x509.DNSName("old.example")], usages=(SERVER,)), ca.issue("import")
     files = {"ca": ca.pem, "server": leaf.pem + leaf.key_pem, "cert": client.pem, "key": client.key_pem}
     for name, content in files.items():

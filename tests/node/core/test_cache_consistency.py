@@ -16,7 +16,7 @@ from random import Random
 import pytest
 import structlog
 from support.harness.clocks import FakeClock
-from support.harness.observers import Copied, Mapped, Onlooker, answer_of
+from support.harness.observers import CopiedStore, MappedStore, Observer, fetch_response
 from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_node.core.ceremonies.bodies import RekeyBody
@@ -240,18 +240,18 @@ async def compare_responses(operator, count):
     """Send the same requests to every process after each change, and return the count of each status."""
     core, store = operator.node.core, operator.node.store
     worker, standby = [
-        await Onlooker(core, backend_type(store.shared_backend)).start() for backend_type in (Mapped, Copied)
+        await Observer(core, backend_type(store.shared_backend)).start() for backend_type in (MappedStore, CopiedStore)
     ]
     long_lived = {"node": core.dispatcher, "worker": worker.dispatcher, "standby": standby.dispatcher}
     steps, status_counts = deque(maxlen=9), Counter()
     while status_counts.total() < count:
         steps.append(await operator.change())
-        fresh = await Onlooker(core, Mapped(store.shared_backend)).start()
+        fresh = await Observer(core, MappedStore(store.shared_backend)).start()
         for token, request in product(operator.tokens, operator.random.sample(REQUESTS, 5)):
             caller = token, operator.canonicalize(ADDRESSES)
-            expected = await answer_of(fresh.dispatcher, *request, *caller)
+            expected = await fetch_response(fresh.dispatcher, *request, *caller)
             for name, dispatcher in long_lived.items():
-                assert await answer_of(dispatcher, *request, *caller) == expected, (name, request, steps)
+                assert await fetch_response(dispatcher, *request, *caller) == expected, (name, request, steps)
                 status_counts[expected[0]] += 1
     return status_counts
 

@@ -1,7 +1,7 @@
 """Two spellings of a path that reach the same resource get the same authorization."""
 
 import pytest
-from support.suites.spellings import World, running_world
+from support.suites.spellings import SpellingChecker, running_checker
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied, TooManyRequests
 
@@ -10,13 +10,13 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture
 async def node():
-    async with running_world() as started:
+    async with running_checker() as started:
         yield started
 
 
 async def test_no_spelling_of_a_path_gets_more_access_than_another(node):
     """`make fuzz` tries a hundred thousand."""
-    World(node.core).check_all(range(2000))
+    SpellingChecker(node.core).check_all(range(2000))
 
 
 GRANT = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] } '

@@ -1,7 +1,7 @@
 """The registries of secrets engines and auth methods."""
 
 import pytest
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry
@@ -12,7 +12,7 @@ def test_every_engine_loads_under_its_name(name):
     engine = registry.load_engine_type(name)
     assert engine.name == name
     assert not engine.is_auth
-    paths = engine.paths_for(a_mount(name)) if engine.paths_for else engine.paths
+    paths = engine.paths_for(build_mount(name)) if engine.paths_for else engine.paths
     assert paths
     assert all(path.help for path in paths)
 
@@ -28,7 +28,7 @@ def test_every_auth_method_loads_under_its_name(name):
 
 def test_every_alias_refers_to_an_existing_engine():
     for kind, options in registry.ALIASES.values():
-        registry.load_engine_type(kind).prepare(a_mount(kind, options=options))
+        registry.load_engine_type(kind).prepare(build_mount(kind, options=options))
 
 
 @pytest.mark.integration

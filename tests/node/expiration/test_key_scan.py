@@ -1,4 +1,4 @@
-from support.harness.tokens import Stretches
+from support.harness.tokens import CallsPerIteration
 
 from strongroom_node.expiration import key_scan
 
@@ -10,7 +10,7 @@ async def test_counting_keys_yields_to_the_event_loop(harness, monkeypatch):
             tx.put(f"held/a/{number:02d}", b"")
         tx.put("held/b/00", b"")
     await tx.commit()
-    stretches = Stretches(harness.index.view.walk)
+    stretches = CallsPerIteration(harness.index.view.walk)
     monkeypatch.setattr(type(harness.index.view), "walk", lambda _view, *arguments: stretches(*arguments))
     assert await harness.worker.systems.count_due("a") == 18
     assert (sum(stretches.counts), max(stretches.counts)) == (5, 1)

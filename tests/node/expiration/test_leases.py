@@ -3,7 +3,7 @@ import hashlib
 
 import pytest
 from support.harness.due_work import revoke_all_due
-from support.harness.tokens import LIMITS, Stretches
+from support.harness.tokens import LIMITS, CallsPerIteration
 
 from strongroom_node.expiration import intents
 from strongroom_node.expiration.revocation import SLICE_SIZE
@@ -274,7 +274,7 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
 async def test_asynchronous_revoke_prefix_yields_to_the_event_loop(harness, monkeypatch):
     _, entry = await harness.token()
     leases = [(await harness.lease(entry)).secret.lease_id for _ in range(10 * SLICE_SIZE)]
-    stretches = Stretches(harness.index.expire)
+    stretches = CallsPerIteration(harness.index.expire)
     monkeypatch.setattr(harness.index, "expire", stretches)
     await harness.leases.revoke_prefix("db", sync=False)
     assert sum(stretches.counts) == len(leases)

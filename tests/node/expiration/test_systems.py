@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 from support.harness.due_work import revoke_all_due
-from support.harness.tokens import DAY, Stretches
+from support.harness.tokens import DAY, CallsPerIteration
 
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import schedule
@@ -134,7 +134,7 @@ async def test_leases_of_a_fast_system_are_not_parked_in_storage(harness, owner,
 async def test_mass_revocation_yields_to_the_event_loop(harness, owner, monkeypatch):
     for _ in range(20 * removal_module.SLICE_SIZE):
         await harness.lease(owner, ttl=10)
-    stretches = Stretches(harness.index.get_in_transaction)
+    stretches = CallsPerIteration(harness.index.get_in_transaction)
     monkeypatch.setattr(harness.index, "get_in_transaction", stretches)
     harness.clock.advance(11)
     await revoke_all_due(harness.worker)

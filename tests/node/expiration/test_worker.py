@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.harness.due_work import revoke_all_due
-from support.harness.tokens import DAY, LIMITS, Stretches, TokenHarness
+from support.harness.tokens import DAY, LIMITS, CallsPerIteration, TokenHarness
 
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import schedule
@@ -232,7 +232,7 @@ async def test_lease_tidy_yields_to_the_event_loop(harness, monkeypatch):
     for _ in range(20):
         await harness.lease(entry)
     monkeypatch.setattr(tidy_module, "PAGE_SIZE", 4)
-    read = Stretches(harness.barrier.read)
+    read = CallsPerIteration(harness.barrier.read)
     monkeypatch.setattr(harness.barrier, "read", read)
     tidy = tidy_module.LeaseTidy(harness.leases, harness.tokens, harness.index)
     assert await tidy.run() == 0

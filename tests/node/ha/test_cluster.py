@@ -517,7 +517,7 @@ def test_node_that_missed_a_rekey_can_lead_after_the_leader_crashes(tmp_path) ->
 def test_manual_join_succeeds_and_invalid_joins_are_rejected(tmp_path) -> None:
     cluster = Cluster(tmp_path, 1)
     try:
-        cluster.found()
+        cluster.bootstrap()
         first, second = cluster["n0"], cluster.add()
         cluster.start(second, joins=False)
         for body in ({}, {"leader_api_addr": "ftp://x"}, {"auto_join": "provider=aws x=y"}, {"leader_api_addr": 7}):

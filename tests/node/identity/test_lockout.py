@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.identity import lockout as module
 from strongroom_node.identity.lockout import LockoutRule, LoginFailures, UserLockout, count_failure
@@ -14,25 +14,25 @@ def clock():
     return FakeClock()
 
 
-def build_mount(**rule):
-    return a_mount("userpass", is_auth=True, user_lockout=rule)
+def userpass_mount(**rule):
+    return build_mount("userpass", is_auth=True, user_lockout=rule)
 
 
 def test_five_failures_lock_the_user_for_15_minutes(clock):
     lockout = UserLockout(clock)
     for _ in range(5):
-        lockout.check(build_mount(), "ann")
-        lockout.record_failure(build_mount(), "ann")
+        lockout.check(userpass_mount(), "ann")
+        lockout.record_failure(userpass_mount(), "ann")
     with pytest.raises(PermissionDenied):
-        lockout.check(build_mount(), "ann")
-    lockout.check(build_mount(), "bob")
+        lockout.check(userpass_mount(), "ann")
+    lockout.check(userpass_mount(), "bob")
     clock.advance(899)
     with pytest.raises(PermissionDenied):
-        lockout.check(build_mount(), "ann")
+        lockout.check(userpass_mount(), "ann")
     clock.advance(1)
-    lockout.check(build_mount(), "ann")
-    lockout.record_failure(build_mount(), "ann")
-    lockout.check(build_mount(), "ann")
+    lockout.check(userpass_mount(), "ann")
+    lockout.record_failure(userpass_mount(), "ann")
+    lockout.check(userpass_mount(), "ann")
 
 
 @pytest.mark.parametrize(
@@ -47,29 +47,29 @@ def test_accent_and_case_variants_share_one_failure_counter(clock, names, other)
     """Active Directory treats all of these as the same user."""
     lockout = UserLockout(clock)
     for name in names:
-        lockout.record_failure(build_mount(), name)
+        lockout.record_failure(userpass_mount(), name)
     with pytest.raises(PermissionDenied):
-        lockout.check(build_mount(), other)
-    lockout.unlock(build_mount().accessor, names[1])
-    lockout.check(build_mount(), names[0])
+        lockout.check(userpass_mount(), other)
+    lockout.unlock(userpass_mount().accessor, names[1])
+    lockout.check(userpass_mount(), names[0])
 
 
 def test_successful_login_resets_the_counter(clock):
     lockout = UserLockout(clock)
     for _ in range(3):
         for _ in range(4):
-            lockout.record_failure(build_mount(), "ann")
-        lockout.record_success(build_mount(), "ann")
-    lockout.check(build_mount(), "ann")
+            lockout.record_failure(userpass_mount(), "ann")
+        lockout.record_success(userpass_mount(), "ann")
+    lockout.check(userpass_mount(), "ann")
 
 
 def test_old_failures_expire(clock):
     lockout = UserLockout(clock)
     for _ in range(4):
-        lockout.record_failure(build_mount(), "ann")
+        lockout.record_failure(userpass_mount(), "ann")
     clock.advance(900)
-    lockout.record_failure(build_mount(), "ann")
-    lockout.check(build_mount(), "ann")
+    lockout.record_failure(userpass_mount(), "ann")
+    lockout.check(userpass_mount(), "ann")
 
 
 def test_counter_resets_only_after_a_period_without_failures():
@@ -82,11 +82,11 @@ def test_counter_resets_only_after_a_period_without_failures():
 
 
 def test_mount_tuning_overrides_the_server_config(clock):
-    tuned = build_mount(lockout_threshold="3", lockout_duration="2s", lockout_counter_reset_duration="30s")
+    tuned = userpass_mount(lockout_threshold="3", lockout_duration="2s", lockout_counter_reset_duration="30s")
     lockout = UserLockout(
         clock, module.LockoutTables({"all": {"lockout_threshold": "9"}, "userpass": {"lockout_duration": "1h"}})
     )
-    assert lockout.get_rule(build_mount()) == LockoutRule(threshold=9, duration=3600)
+    assert lockout.get_rule(userpass_mount()) == LockoutRule(threshold=9, duration=3600)
     assert lockout.get_rule(tuned) == LockoutRule(3, 2, 30)
     for _ in range(3):
         lockout.record_failure(tuned, "ann")
@@ -98,12 +98,12 @@ def test_mount_tuning_overrides_the_server_config(clock):
 
 @pytest.mark.parametrize("disable", [True, "true", "1"])
 def test_lockout_can_be_disabled(clock, disable):
-    disabled = build_mount(lockout_disable=disable, lockout_threshold="1")
+    disabled = userpass_mount(lockout_disable=disable, lockout_threshold="1")
     lockout = UserLockout(clock)
     for _ in range(9):
         lockout.record_failure(disabled, "ann")
     lockout.check(disabled, "ann")
-    lockout.record_failure(build_mount(lockout_threshold=1), "bob")
+    lockout.record_failure(userpass_mount(lockout_threshold=1), "bob")
     lockout.check(disabled, "bob")
 
 
@@ -117,25 +117,25 @@ def test_concurrent_attempts_beyond_the_threshold_reveal_no_result(clock):
     """All attempts passed `check` before the first one failed. Only `threshold` of them may learn their result."""
     lockout = UserLockout(clock)
     for _ in range(100):
-        lockout.check(build_mount(), "ann")
+        lockout.check(userpass_mount(), "ann")
     for _ in range(5):
-        lockout.record_failure(build_mount(), "ann")
+        lockout.record_failure(userpass_mount(), "ann")
     with pytest.raises(PermissionDenied):
-        lockout.record_failure(build_mount(), "ann")
+        lockout.record_failure(userpass_mount(), "ann")
     with pytest.raises(PermissionDenied):
-        lockout.record_success(build_mount(), "ann")
+        lockout.record_success(userpass_mount(), "ann")
 
 
 def test_locked_users_can_be_listed_and_unlocked(clock):
     lockout = UserLockout(clock)
     for name in ("ann", "bob"):
         for _ in range(5):
-            lockout.record_failure(build_mount(), name)
-    accessor = build_mount().accessor
+            lockout.record_failure(userpass_mount(), name)
+    accessor = userpass_mount().accessor
     assert lockout.list_locked(clock()) == {accessor: ["ann", "bob"]}
     lockout.unlock(accessor, "ann")
     lockout.unlock(accessor, "nobody")
-    lockout.check(build_mount(), "ann")
+    lockout.check(userpass_mount(), "ann")
     assert lockout.list_locked(clock()) == {accessor: ["bob"]}
     lockout.delete_for_mount(accessor)
     assert lockout.list_locked(clock()) == {}
@@ -146,25 +146,25 @@ def test_flood_of_names_is_bounded_and_unlocks_no_user(clock, monkeypatch):
     monkeypatch.setattr(module, "LOCKS_MAX", 50)
     lockout = UserLockout(clock)
     for _ in range(5):
-        lockout.record_failure(build_mount(), "ann")
+        lockout.record_failure(userpass_mount(), "ann")
     for number in range(500):
-        lockout.record_failure(build_mount(), f"made-up-{number}")
+        lockout.record_failure(userpass_mount(), f"made-up-{number}")
     assert lockout._failures.size == 50
     with pytest.raises(PermissionDenied):
-        lockout.check(build_mount(), "ann")
-    once = build_mount(lockout_threshold=1, lockout_duration=1)
+        lockout.check(userpass_mount(), "ann")
+    once = userpass_mount(lockout_threshold=1, lockout_duration=1)
     for number in range(500):
         lockout.record_failure(once, f"locked-{number}")
         clock.advance(0.1)
     assert lockout._locked.size <= 50
     with pytest.raises(PermissionDenied):
-        lockout.check(build_mount(), "ann")
+        lockout.check(userpass_mount(), "ann")
 
 
 def test_lockout_state_of_one_mount_is_not_changed_through_another(clock):
     lockout = UserLockout(clock)
-    mount = build_mount(lockout_threshold=2)
-    other = a_mount("ldap", is_auth=True)
+    mount = userpass_mount(lockout_threshold=2)
+    other = build_mount("ldap", is_auth=True)
     lockout.record_failure(mount, "ann")
     lockout.record_success(other, "ann")
     lockout.record_success(mount, "bob")
@@ -181,7 +181,7 @@ def test_other_namespace_can_neither_unlock_nor_evict_a_locked_user(clock, monke
     tables = module.LockoutTables()
     lockout = UserLockout(clock, tables, "one")
     other = UserLockout(clock, tables, "two")
-    mount = build_mount(lockout_threshold=1)
+    mount = userpass_mount(lockout_threshold=1)
     lockout.record_failure(mount, "ann")
     other.unlock(mount.accessor, "ann")
     for number in range(9):
@@ -191,7 +191,7 @@ def test_other_namespace_can_neither_unlock_nor_evict_a_locked_user(clock, monke
 
 def test_setting_for_the_mount_type_overrides_the_setting_for_all(clock):
     tables = module.LockoutTables({"all": {"disable_lockout": True}, "userpass": {"disable_lockout": False}})
-    assert not UserLockout(clock, tables).get_rule(build_mount()).disabled
+    assert not UserLockout(clock, tables).get_rule(userpass_mount()).disabled
 
 
 @pytest.mark.parametrize("value", [False, "false", "0", ""])

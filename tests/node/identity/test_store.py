@@ -5,14 +5,14 @@ import dataclasses
 
 import msgspec
 import pytest
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.identity import entities, groups
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
-USERPASS = a_mount("userpass", is_auth=True)
-LDAP = a_mount("ldap", is_auth=True)
+USERPASS = build_mount("userpass", is_auth=True)
+LDAP = build_mount("ldap", is_auth=True)
 
 
 async def run_in_transaction(identity, work):

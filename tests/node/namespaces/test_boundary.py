@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.harness.namespaces import ask_in, create_token, list_keys
+from support.harness.namespaces import create_token, list_keys, request_in
 
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -23,13 +23,13 @@ def get_owner(response) -> str:
 
 @pytest.mark.parametrize(("header", "path"), [("a/c", "kv/x"), ("a", "c/kv/x"), ("", "a/c/kv/x")])
 async def test_header_and_path_address_the_same_namespace(node, header, path):
-    assert get_owner(await ask_in(node, header, "read", path)) == "a/c/"
+    assert get_owner(await request_in(node, header, "read", path)) == "a/c/"
 
 
 async def test_an_unknown_namespace_is_not_found(node):
     for header in ("d", "A", "a/d", "root/a", "a//c", "a/../b", "kv", "a/\x00", "x" * 5000):
         with pytest.raises(NotFound, match="namespace not found"):
-            await ask_in(node, header, "read", "kv/x")
+            await request_in(node, header, "read", "kv/x")
 
 
 async def test_token_is_valid_only_in_its_own_namespace_and_descendants(node):
@@ -50,7 +50,7 @@ async def test_token_is_valid_only_in_its_own_namespace_and_descendants(node):
 async def test_policies_come_from_the_token_namespace_with_paths_relative_to_it(node):
     token = await create_token(node, "a/", f'path "c/kv/x" {READ}', "reader")
     await node.request("update", "a/c/sys/policies/acl/reader", policy='path "*" { capabilities = ["update"] }')
-    assert get_owner(await ask_in(node, "a/c", "read", "kv/x", token)) == "a/c/"
+    assert get_owner(await request_in(node, "a/c", "read", "kv/x", token)) == "a/c/"
     assert isinstance(await node.expect_error("update", "a/c/kv/x", token, owner="me"), PermissionDenied)
     assert isinstance(await node.expect_error("read", "a/kv/x", token), PermissionDenied)
     for prefix, path in (("a/", "c/kv/x"), ("a/c/", "kv/x")):
@@ -181,7 +181,7 @@ async def test_namespace_runtime_cannot_access_root_only_components_or_other_nam
 )
 async def test_preflight_accepts_a_path_that_leads_into_the_namespace_of_the_token(node, home, header, mount):
     token = await create_token(node, home)
-    response = await ask_in(node, header, "read", f"sys/internal/ui/mounts/{mount}db", token)
+    response = await request_in(node, header, "read", f"sys/internal/ui/mounts/{mount}db", token)
     assert (response.data["path"], response.data["type"]) == (mount, "kv")
 
 

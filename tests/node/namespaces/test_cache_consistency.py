@@ -10,7 +10,7 @@ from random import Random
 import pytest
 import structlog
 from support.harness.namespaces import create_namespaces
-from support.harness.observers import Copied, Mapped, Onlooker, answer_of
+from support.harness.observers import CopiedStore, MappedStore, Observer, fetch_response
 from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_node.sdk.errors import RequestError
@@ -89,17 +89,17 @@ async def test_caches_change_no_response_in_namespaces(tmp_path):
         for prefix in PREFIXES:
             await operator.fill(prefix)
         worker, standby = [
-            await Onlooker(node.core, kind(node.store.shared_backend)).start() for kind in (Mapped, Copied)
+            await Observer(node.core, kind(node.store.shared_backend)).start() for kind in (MappedStore, CopiedStore)
         ]
         for number in range(CHANGES):
             await operator.change(number)
-            fresh = await Onlooker(node.core, Mapped(node.store.shared_backend)).start()
+            fresh = await Observer(node.core, MappedStore(node.store.shared_backend)).start()
             for token in operator.tokens:
                 for prefix in PREFIXES:
                     query = "read", prefix + operator.random.choice(QUERIES), {}, token, "127.0.0.1"
-                    expected = await answer_of(fresh.dispatcher, *query)
+                    expected = await fetch_response(fresh.dispatcher, *query)
                     statuses[expected[0]] += 1
                     for process in (node.core, worker, standby):
-                        assert await answer_of(process.dispatcher, *query) == expected, (number, query[1])
+                        assert await fetch_response(process.dispatcher, *query) == expected, (number, query[1])
     assert statuses.keys() >= {200, 403, 404, 503}
     assert 500 not in statuses

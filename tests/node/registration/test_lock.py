@@ -44,7 +44,7 @@ async def test_lock_has_one_holder_and_passes_on_after_a_step_down(consul):
     first.lock.start()
     await wait_until(lambda: first.leads)
     second.lock.start()
-    await wait_until(lambda: len(consul.sessions) == 2 and any("index=" in request.path for request in consul.asked))
+    await wait_until(lambda: len(consul.sessions) == 2 and any("index=" in request.path for request in consul.requests))
     assert not second.lock.is_held
     assert consul.keys[KEY].value == b'{"holder":"one"}'
     first.leads = first.can_lead = False  # as when it steps down
@@ -83,7 +83,7 @@ async def test_invalidated_session_is_replaced(consul):
     first.lock.start()
     await wait_until(lambda: first.leads)
     (old_session,) = consul.sessions
-    consul.end(old_session)
+    consul.invalidate_session(old_session)
     first.leads = first.can_lead = False
     await wait_until(lambda: consul.sessions and old_session not in consul.sessions)
     first.can_lead = True

@@ -8,7 +8,7 @@ from socketserver import ThreadingUnixStreamServer
 import pytest
 from structlog.testing import capture_logs
 from support.fakes.consul import FakeConsul
-from support.fakes.vault import Answer, FakeVault, running_fake
+from support.fakes.vault import FakeResponse, FakeVault, running_fake
 
 from strongroom_node.registration import kubernetes, publisher
 from strongroom_node.registration.agent import create_consul_agent
@@ -54,12 +54,12 @@ async def test_consul_tags_and_check_reflect_the_active_and_sealed_state(consul)
 async def test_renewal_is_one_request_and_the_check_turns_critical_without_it(consul):
     registration = create_consul_registration(consul, check_timeout=6.0)
     await registration.publish(ACTIVE)
-    request_count = len(consul.asked)
+    request_count = len(consul.requests)
     for _ in range(5):
         consul.clock[0] += registration.renew_seconds
         await registration.publish(ACTIVE)
         assert consul.status(CHECK) == "passing"
-    assert len(consul.asked) == request_count + 5
+    assert len(consul.requests) == request_count + 5
     consul.clock[0] += 6.1
     assert consul.status(CHECK) == "critical"
 
@@ -120,15 +120,15 @@ class Pods(FakeVault):
 
     def respond(self, request):
         if request.headers["Authorization"] != "Bearer pod-token" or not self.allowed:
-            return Answer(403, b"{}")
+            return FakeResponse(403, b"{}")
         if request.method != "PATCH" or request.path != "/api/v1/namespaces/prod/pods/vault-0":
-            return Answer(404, b"{}")
+            return FakeResponse(404, b"{}")
         if request.headers["Content-Type"] != "application/merge-patch+json":
-            return Answer(415, b"{}")
+            return FakeResponse(415, b"{}")
         for name, value in request.json["metadata"]["labels"].items():
             assert re.fullmatch(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?", value)
             self.labels[name] = value
-        return Answer(200, json.dumps({"metadata": {"labels": self.labels}}).encode())
+        return FakeResponse(200, json.dumps({"metadata": {"labels": self.labels}}).encode())
 
 
 @pytest.fixture

@@ -8,11 +8,11 @@ from multidict import CIMultiDict
 from support.fakes.authenticator import Authenticator
 from support.fakes.kubernetes import REVIEWER, running_cluster_api
 from support.fakes.scripted_auth import mount_scripted
-from support.harness.audit import entries_in, run_audited_node, wait_for_entries
+from support.harness.audit import read_audit_entries, run_audited_node, wait_for_entries
 from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, build_inline_headers, encode_parameter, sign_jwt
 from support.harness.namespaces import EVERYTHING, Accounts, create_namespaces
 from support.harness.node import START, running_node
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.runtime.inline_auth import InlineAuthenticator
@@ -73,7 +73,7 @@ async def test_jwt_read_by_a_known_entity_writes_nothing(node, monkeypatch):
 
 
 async def test_cert_read_by_a_known_entity_writes_nothing(node, monkeypatch):
-    ca = Authority()
+    ca = SampleCA()
     await node.request("update", "sys/auth/cert", type="cert")
     await node.request("update", "auth/cert/certs/web", certificate=ca.pem, token_policies="ci")
     leaf, *chain = ca.issue("web").chain
@@ -241,7 +241,9 @@ async def test_login_and_request_are_audited_without_the_headers(tmp_path):
         await node.request("read", "sys/auth", headers={parameter: HEADERS[parameter]})
         await wait_for_entries(node, tmp_path)
         (file,) = tmp_path.glob("*.log")
-        responses = {entry["request"]["path"]: entry for entry in entries_in(file) if entry["type"] == "response"}
+        responses = {
+            entry["request"]["path"]: entry for entry in read_audit_entries(file) if entry["type"] == "response"
+        }
     assert responses["auth/jwt/login"]["auth"]["client_token"] == responses["sys/mounts"]["auth"]["client_token"]
     assert "headers" not in responses["sys/mounts"]["request"]
     assert JWT not in file.read_text()

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 from support.harness.clusters.cluster import running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.inline_auth import build_inline_headers, set_up_jwt, sign_jwt
 from support.harness.namespaces import EVERYTHING
 from support.servers.go_plugins import build_openbao_client
@@ -18,7 +18,7 @@ NO_FORWARDING = {"X-Vault-No-Request-Forwarding": "true"}
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("i")
-    with running_cluster(directory, binary=only_workers(directory)) as cluster:
+    with running_cluster(directory, binary=write_workers_only_command(directory)) as cluster:
         leader = cluster.leader()
         set_up_jwt(lambda path, body: cluster.root(leader, "PUT", path, body), EVERYTHING)
         cluster.root(leader, "PUT", "sys/mounts/kv", {"type": "kv-v2"})

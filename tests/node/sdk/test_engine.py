@@ -59,11 +59,11 @@ async def test_the_engine_connects_again_after_an_outage(node, server):
 
 async def test_late_response_is_not_mistaken_for_the_next_one(node, server, monkeypatch):
     await node.request("update", "accounts/roles/other", group="nobody")
-    server.may_answer.clear()
+    server.may_respond.clear()
     with monkeypatch.context() as patched:
         patched.setattr(example_engine, "RESPONSE_TIMEOUT_SECONDS", 0.1)
         assert isinstance(await node.expect_error("read", "accounts/creds/other"), SystemUnreachable)
-    server.may_answer.set()
+    server.may_respond.set()
     node.time += 1
     response = await node.request("read", "accounts/creds/dev")
     assert list(server.accounts) == [response.data["username"]]

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 from support.suites.record_suite import EXAMPLES, NAMES, check_records, record_paths
 
 from strongroom_node.auth import registry as auth
@@ -47,7 +47,7 @@ async def mount():
         stores.append(store)
         if isinstance(kind, str):
             kind = load_type(kind, IdentityStore(store.barrier, clock))
-        return Mounted(store, kind, a_mount(kind.name, is_auth=kind.is_auth), clock)
+        return Mounted(store, kind, build_mount(kind.name, is_auth=kind.is_auth), clock)
 
     yield mounted
     for store in stores:

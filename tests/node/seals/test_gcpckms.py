@@ -130,6 +130,6 @@ def test_a_server_unseals_with_the_identity_of_its_instance(gcp, account, crypto
     crypto_key.rotate()
     with running_production(tmp_path, stanza) as server:
         operator = Operator(server, token)
-        operator.wait_until_open()
+        operator.wait_until_unsealed()
         operator.wait_until(lambda: "stored keys wrapped with the current seal key" in server.log)
         assert "ya29." not in server.log

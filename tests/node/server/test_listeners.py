@@ -4,7 +4,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from structlog.testing import capture_logs
-from support.samples.certificates import DAY, Authority
+from support.samples.certificates import DAY, SampleCA
 
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
 from strongroom_node.http.server.tls import create_tls_context, load_certificates
@@ -84,7 +84,7 @@ def test_every_http_timeout_is_configurable():
 
 def test_certificate_validity_metrics_follow_a_reload(tmp_path):
     def write_certificate(days):
-        issued = Authority(days=400).issue(days=days)
+        issued = SampleCA(days=400).issue(days=days)
         (tmp_path / "crt").write_text(issued.pem)
         (tmp_path / "key").write_text(issued.key_pem)
         not_before, not_after = issued.certificate.not_valid_before_utc, issued.certificate.not_valid_after_utc
@@ -109,7 +109,7 @@ def test_certificate_validity_metrics_follow_a_reload(tmp_path):
 
 
 def test_expired_or_not_yet_valid_certificate_is_logged(tmp_path):
-    issued = Authority(days=400).issue(days=30)
+    issued = SampleCA(days=400).issue(days=30)
     (tmp_path / "crt").write_text(issued.pem)
     (tmp_path / "key").write_text(issued.key_pem)
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import msgspec
 import pytest
-from support.harness.edge import listener_over
+from support.harness.edge import build_listener
 from support.harness.namespaces import Accounts
 from support.harness.raft_node import RaftNode
 from support.servers.server import free_port
@@ -45,7 +45,7 @@ class Site:
         previous, self.node = self.node, RaftNode(self.folder, now=self.now, api_addr=self.address)
         self.pair.accounts.install(self.node)
         await self.core.start()
-        self.listener = listener_over(self.core, port=self.port)
+        self.listener = build_listener(self.core, port=self.port)
         await self.listener.start()
         if previous is None:
             await self.node.init()

@@ -11,7 +11,7 @@ from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.catalog import list_paths, mount_everything
 from support.harness.clients.subscriber import subscribe
 from support.harness.inline_auth import build_inline_headers
-from support.harness.namespaces import ask_in
+from support.harness.namespaces import request_in
 
 from strongroom_node.ha.index_header import format_index_header
 from strongroom_node.sdk.errors import (
@@ -216,7 +216,7 @@ async def test_no_declared_path_changes_a_shared_record_or_calls_an_external_sys
         await pair.link()
         await west.dr("secondary/config", max_staleness=3600)
         await pair.partition()
-        before, accounts, requests = west.read_records(), set(pair.accounts.existing), len(rabbitmq.asked)
+        before, accounts, requests = west.read_records(), set(pair.accounts.existing), len(rabbitmq.requests)
         connections = []
         monkeypatch.setattr(socket.socket, "connect", lambda _socket, address: connections.append(address))
         for url, declaration in list(list_paths(west)):
@@ -224,7 +224,7 @@ async def test_no_declared_path_changes_a_shared_record_or_calls_an_external_sys
                 for operation in declaration.handlers:
                     with suppress(RequestError):
                         await west.request(operation.value.replace("create", "update"), url)
-        assert (connections, len(rabbitmq.asked), pair.accounts.existing) == ([], requests, accounts)
+        assert (connections, len(rabbitmq.requests), pair.accounts.existing) == ([], requests, accounts)
     assert west.read_records() == before
 
 
@@ -273,7 +273,7 @@ async def test_paths_of_the_site_are_disabled_with_a_namespace_header(pair):
     await pair.east.request("update", "sys/namespaces/team")
     await pair.link(serve_reads=False)
     with pytest.raises(BadRequest, match="path disabled"):
-        await ask_in(pair.west, "team", "read", "sys/key-status", pair.east.token)
+        await request_in(pair.west, "team", "read", "sys/key-status", pair.east.token)
 
 
 async def test_logins_and_writes_to_unknown_mounts_are_redirected_but_operations_on_the_cluster_are_not(pair):

@@ -13,7 +13,7 @@ from cryptography import x509
 from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster
 from support.harness.clusters.database_cluster import DatabaseCluster, running_database
 from support.harness.clusters.sites import DR, running_sites
-from support.samples.certificates import SERVER, Authority
+from support.samples.certificates import SERVER, SampleCA
 from support.servers.conda import find_program
 from support.servers.server import BINARY, clean_environment, free_port
 
@@ -161,9 +161,9 @@ def run_operation_token_commands(tmp_path, binary):
 
 
 def test_link_verifies_tls_in_both_directions_and_workers_adopt_the_replication_role(tmp_path):
-    authority = Authority(now=time.time() - 60)
-    leaf = authority.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
-    for name, text in (("crt", leaf.pem), ("key", leaf.key_pem), ("ca", authority.pem.replace("\n", "\r\n"))):
+    ca = SampleCA(now=time.time() - 60)
+    leaf = ca.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
+    for name, text in (("crt", leaf.pem), ("key", leaf.key_pem), ("ca", ca.pem.replace("\n", "\r\n"))):
         (tmp_path / name).write_text(text)
     east, west = (Cluster(tmp_path / name, 1, environment={"VAULT_WORKERS": "1"}) for name in ("east", "west"))
     ports = {east: free_port(), west: free_port()}

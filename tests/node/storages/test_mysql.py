@@ -76,7 +76,7 @@ def test_vaults_stanza_works_unchanged_and_vaults_table_is_untouched(tmp_path, m
     node = cluster["n0"]
     node.environment["PYTHONPROFILEIMPORTTIME"] = "1"
     try:
-        cluster.found()
+        cluster.bootstrap()
         cluster.root(node, "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(node, "POST", "secret/a", {"v": "plaintext of the secret"})
         assert cluster.root(node, "GET", "secret/a").data == {"v": "plaintext of the secret"}

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clients.in_process_cli import run_command
-from support.harness.edge import listener_over
+from support.harness.edge import build_listener
 from support.servers.server import free_port
 
 from strongroom_node.cli.commands import sync_destinations
@@ -21,7 +21,7 @@ def kind():
 @pytest.fixture
 async def cli(node, tmp_path):
     port = free_port()
-    listener = listener_over(node.core, port=port)
+    listener = build_listener(node.core, port=port)
     await listener.start()
     environment = {"HOME": str(tmp_path), "VAULT_ADDR": f"http://127.0.0.1:{port}", "VAULT_TOKEN": "root"}
     yield lambda line, stdin=b"", **variables: run_command(f"sync {line}", environment | variables, stdin)

@@ -5,7 +5,7 @@ import json
 
 import pytest
 from support.harness.clusters.cluster import SHAMIR, running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.kv_tools import build_policy
 
 from strongroom_node.cli.main import run
@@ -24,7 +24,9 @@ path "secret/metadata/team/" { capabilities = ["list"] }
 def cluster(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tools")
     extra = f'audit_file_dirs = ["{folder}"]\n'
-    with running_cluster(folder, count=2, seal=SHAMIR, extra=extra, binary=only_workers(folder)) as running:
+    with running_cluster(
+        folder, count=2, seal=SHAMIR, extra=extra, binary=write_workers_only_command(folder)
+    ) as running:
         leader = running.leader()
         options = {"file_path": str(folder / "audit.log")}
         running.root(leader, "POST", "sys/audit/file", {"type": "file", "options": options})

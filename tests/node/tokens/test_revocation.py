@@ -4,7 +4,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.harness.due_work import revoke_all_due
-from support.harness.tokens import Stretches, TokenHarness
+from support.harness.tokens import CallsPerIteration, TokenHarness
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.tokens import revocation
@@ -149,7 +149,7 @@ async def test_tidy_keeps_valid_records(harness):
 async def test_token_tidy_yields_to_the_event_loop(harness, monkeypatch):
     await create_tree(harness, [None, 0, 0, 0, 0, 0, 0, 0])
     monkeypatch.setattr(revocation, "STEPS_MAX", 2)
-    read = Stretches(harness.barrier.read)
+    read = CallsPerIteration(harness.barrier.read)
     monkeypatch.setattr(harness.barrier, "read", read)
     assert await harness.tokens.tidy() == 0
     assert 0 < max(read.counts) <= 2 * 2  # an index entry and its token

@@ -11,7 +11,7 @@ from contextlib import closing
 
 import pytest
 from support.harness.clusters.cluster import running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.usage import rule
 
 from strongroom_node.cli.main import run
@@ -41,7 +41,9 @@ def set_up(cluster):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     folder = tmp_path_factory.mktemp("usage")
-    with running_cluster(folder, extra=f'audit_file_dirs = ["{folder}"]\n', binary=only_workers(folder)) as running:
+    with running_cluster(
+        folder, extra=f'audit_file_dirs = ["{folder}"]\n', binary=write_workers_only_command(folder)
+    ) as running:
         options = {"file_path": str(folder / "audit.log")}
         running.root(running.leader(), "POST", "sys/audit/file", {"type": "file", "options": options})
         set_up(running)

@@ -14,9 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.harness.audit import entries_in
+from support.harness.audit import read_audit_entries
 from support.harness.clusters.kv_cluster import KVCluster, KVNode, running_kv_cluster
-from support.harness.clusters.workers import lives, only_workers, workers
+from support.harness.clusters.workers import is_process_running, workers, write_workers_only_command
 
 pytestmark = pytest.mark.integration
 
@@ -26,7 +26,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KVCluster]:
     directory = tmp_path_factory.mktemp("w")
     (directory / "audit").mkdir()
     with running_kv_cluster(
-        directory, 1, extra=f'audit_file_dirs = ["{directory}/audit"]\n', binary=only_workers(directory)
+        directory, 1, extra=f'audit_file_dirs = ["{directory}/audit"]\n', binary=write_workers_only_command(directory)
     ) as cluster:
         yield cluster
 
@@ -222,7 +222,7 @@ def test_requests_served_by_workers_are_audited(node: KVNode, connect_pair: Conn
     assert [client.get(path) for path in ("kv/data/a", "sys/policies/acl/default") for client in pair] == [200] * 4
 
     def count_entries() -> Counter[tuple[str, str, str]]:
-        entries = entries_in(file)
+        entries = read_audit_entries(file)
         return Counter((entry["type"], entry["request"]["path"], entry.get("error", "")) for entry in entries)
 
     nodes.eventually(lambda: count_entries()["response", "sys/policies/acl/default", ""] == 2, "the device has all")
@@ -288,13 +288,15 @@ def test_sealing_stops_the_workers_and_closes_their_connections(
         with contextlib.suppress(http.client.HTTPException, OSError):
             assert client.get("kv/data/a") == 503  # the request arrived before the worker closed the connection
     assert node.is_sealed
-    nodes.eventually(lambda: not any(map(lives, before)), "they have ended, and with them every connection")
+    nodes.eventually(
+        lambda: not any(map(is_process_running, before)), "they have ended, and with them every connection"
+    )
     nodes.unseal(node)
 
 
 def test_workers_exit_when_the_core_process_is_killed(nodes: KVCluster, node: KVNode) -> None:
     pids = workers(node)
     nodes.kill(node)
-    nodes.eventually(lambda: not any(map(lives, pids)), "they have ended")
+    nodes.eventually(lambda: not any(map(is_process_running, pids)), "they have ended")
     nodes.start(node)
     nodes.unseal(node)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.harness.clusters.kv_cluster import KVCluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.servers.server import free_port
 
 from strongroom_node.server.development import generate_certificates
@@ -43,10 +43,10 @@ def nodes(tmp_path_factory: pytest.TempPathFactory, ports: dict[str, int]) -> It
     """Yield two nodes, of which the first has every kind of listener."""
     directory = tmp_path_factory.mktemp("s")
     generate_certificates(str(directory / "tls"), ())
-    cluster = KVCluster(directory, 2, binary=only_workers(directory))
+    cluster = KVCluster(directory, 2, binary=write_workers_only_command(directory))
     cluster["n0"].extra = LISTENERS.format(folder=directory, **ports)
     try:
-        cluster.found()
+        cluster.bootstrap()
         cluster.eventually(lambda: all(len(workers(node)) == 2 for node in cluster), "all workers serve")
         yield cluster
     finally:

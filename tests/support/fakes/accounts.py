@@ -12,10 +12,10 @@ class FakeAccounts(LoopbackServer):
     """Exchanges requests and responses as JSON lines over persistent connections."""
 
     def __init__(self):
-        super().__init__(self._converse)
+        super().__init__(self._serve)
         self.accounts = {}  # password and group, by name
-        self.may_answer = asyncio.Event()
-        self.may_answer.set()
+        self.may_respond = asyncio.Event()
+        self.may_respond.set()
 
     async def unused(self):
         """Wait until no client is connected."""
@@ -23,13 +23,13 @@ class FakeAccounts(LoopbackServer):
             while self.connections:
                 await asyncio.sleep(0.01)
 
-    async def _converse(self, reader, writer):
+    async def _serve(self, reader, writer):
         while line := await reader.readline():
-            response = {"error": self._answer(**msgspec.json.decode(line))}
-            await self.may_answer.wait()
+            response = {"error": self._execute(**msgspec.json.decode(line))}
+            await self.may_respond.wait()
             writer.write(msgspec.json.encode(response) + b"\n")
 
-    def _answer(self, key, do, name, password="", group=""):
+    def _execute(self, key, do, name, password="", group=""):
         if key != KEY:
             return "wrong key"
         if do == "remove":

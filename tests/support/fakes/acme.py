@@ -84,7 +84,7 @@ class Client:
         status, order, headers = await self.post("new-order", {"identifiers": identifiers})
         return status, order, headers.get("Location", "")
 
-    def proof(self, token: str) -> str:
+    def key_authorization(self, token: str) -> str:
         return f"{token}.{self.key.thumbprint()}"
 
 
@@ -107,7 +107,7 @@ def alpn_context(folder: Path, name: str, proof: str, *more: x509.GeneralName) -
     return context
 
 
-class Web:
+class FakeWebServer:
     """A web server that counts connections. `files` maps paths to bodies; `redirect` redirects every request."""
 
     def __init__(self) -> None:
@@ -128,13 +128,13 @@ class Web:
 @asynccontextmanager
 async def running_web(**options: Any):
     """Run a web server on a free port of 127.0.0.1."""
-    web = Web()
+    web = FakeWebServer()
     async with LoopbackServer(web.serve, **options) as server:
         web.port = server.port
         yield web
 
 
-class Names(asyncio.DatagramProtocol):
+class FakeDNSServer(asyncio.DatagramProtocol):
     """A DNS server. Names resolve to 127.0.0.1 unless they are in `addresses`; `texts` holds the TXT records."""
 
     def __init__(self) -> None:
@@ -157,9 +157,11 @@ class Names(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def running_names():
+async def running_dns():
     """Run the DNS server on a free port, and yield it with its address."""
-    transport, names = await asyncio.get_running_loop().create_datagram_endpoint(Names, local_addr=("127.0.0.1", 0))
+    transport, names = await asyncio.get_running_loop().create_datagram_endpoint(
+        FakeDNSServer, local_addr=("127.0.0.1", 0)
+    )
     try:
         yield names, "127.0.0.1:{}".format(transport.get_extra_info("sockname")[1])
     finally:

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.fakes.hsm import sign_digest
-from support.fakes.vault import Answer, FakeVault
+from support.fakes.vault import FakeResponse, FakeVault
 
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
 
@@ -59,21 +59,23 @@ class FakeAWSKMS(FakeVault):
     """Private keys and `AESGCM` objects by key ID."""
     is_down: bool = False
 
-    def respond(self, asked):
+    def respond(self, request):
         if self.is_down:
-            return Answer(500, b'{"__type": "KMSInternalException"}')
+            return FakeResponse(500, b'{"__type": "KMSInternalException"}')
         try:
-            self._authenticate(asked)
-            response = self._dispatch(asked.headers["X-Amz-Target"], asked.json)
+            self._authenticate(request)
+            response = self._dispatch(request.headers["X-Amz-Target"], request.json)
         except _KMSError as error:
-            return Answer(400, json.dumps({"__type": error.args[0]}).encode())
-        return Answer(200, json.dumps(response, default=lambda content: base64.b64encode(content).decode()).encode())
+            return FakeResponse(400, json.dumps({"__type": error.args[0]}).encode())
+        return FakeResponse(
+            200, json.dumps(response, default=lambda content: base64.b64encode(content).decode()).encode()
+        )
 
-    def _authenticate(self, asked):
-        signed_at = calendar.timegm(time.strptime(asked.headers["X-Amz-Date"], "%Y%m%dT%H%M%SZ"))
-        protocol = {name: asked.headers[name] for name in ("Content-Type", "X-Amz-Target")}
-        expected = sign_request(CREDENTIALS, "kms", REGION, self.address, asked.body, signed_at, protocol)
-        if asked.headers["Authorization"] != expected["Authorization"]:
+    def _authenticate(self, request):
+        signed_at = calendar.timegm(time.strptime(request.headers["X-Amz-Date"], "%Y%m%dT%H%M%SZ"))
+        protocol = {name: request.headers[name] for name in ("Content-Type", "X-Amz-Target")}
+        expected = sign_request(CREDENTIALS, "kms", REGION, self.address, request.body, signed_at, protocol)
+        if request.headers["Authorization"] != expected["Authorization"]:
             raise _KMSError("InvalidSignatureException")
 
     def _dispatch(self, target, body):

@@ -28,7 +28,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from cryptography import x509
 from support.harness.clocks import InstantClock
-from support.samples.certificates import SERVER, Authority
+from support.samples.certificates import SERVER, SampleCA
 from support.servers.loopback import HOST
 
 from strongroom_node.sdk.cloud import rest
@@ -210,7 +210,7 @@ class FakeCloud(ABC):
 @cache
 def _create_ca():
     signs = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
-    return Authority("Fake cloud CA", now=time.time(), extensions=[(signs, True)])
+    return SampleCA("Fake cloud CA", now=time.time(), extensions=[(signs, True)])
 
 
 @cache

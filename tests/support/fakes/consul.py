@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import parse_qs
 
-from support.fakes.vault import Answer, Asked, FakeVault
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault
 
 TTL_SECONDS = (10.0, 86_400.0)
 
@@ -66,41 +66,41 @@ class FakeConsul(FakeVault):
         state = self.checks[check]
         return "critical" if self.now() > state.renewed + state.ttl else state.status
 
-    def respond(self, asked: Asked) -> Answer:
-        path, _, query = asked.path.partition("?")
-        if self.token and asked.headers.get("X-Consul-Token") != self.token:
-            return Answer(403, b"Permission denied")
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        path, _, query = request.path.partition("?")
+        if self.token and request.headers.get("X-Consul-Token") != self.token:
+            return FakeResponse(403, b"Permission denied")
         with self.changed:
             parameters = {name: values[0] for name, values in parse_qs(query, keep_blank_values=True).items()}
             first, _, rest = path.partition("/")
             kinds = {"agent": self._agent, "session": self._session, "kv": self._kv}
-            return kinds[first](asked, rest, parameters) if first in kinds else Answer(404)
+            return kinds[first](request, rest, parameters) if first in kinds else FakeResponse(404)
 
-    def _agent(self, asked: Asked, path: str, _given: dict[str, str]) -> Answer:
+    def _agent(self, request: FakeRequest, path: str, _given: dict[str, str]) -> FakeResponse:
         kind, _, name = path.partition("/")
         if path == "service/register":
-            service = asked.json
+            service = request.json
             check = service["Check"]
             self.checks[check["CheckID"]] = Check(seconds(check["TTL"]), check["Status"], self.now())
             self.services[service["ID"]] = service
             self.changed.notify_all()
-            return Answer()
+            return FakeResponse()
         verb, _, identity = name.partition("/")
         if (kind, verb) == ("service", "deregister") and identity in self.services:
             self.checks.pop(self.services.pop(identity)["Check"]["CheckID"], None)
-            return Answer()
+            return FakeResponse()
         if (kind, verb) == ("check", "update") and identity in self.checks:
             check = self.checks[identity]
-            check.status, check.output, check.renewed = asked.json["Status"], asked.json["Output"], self.now()
-            return Answer()
-        return Answer(500, f'Unknown check ID "{identity}"'.encode())
+            check.status, check.output, check.renewed = request.json["Status"], request.json["Output"], self.now()
+            return FakeResponse()
+        return FakeResponse(500, f'Unknown check ID "{identity}"'.encode())
 
     def _expire(self) -> None:
         for name, session in list(self.sessions.items()):
             if self.now() > session.renewed + 2 * session.ttl:
-                self.end(name)
+                self.invalidate_session(name)
 
-    def end(self, name: str) -> None:
+    def invalidate_session(self, name: str) -> None:
         """Invalidate a session, as when its node is unreachable for too long."""
         with self.changed:
             session = self.sessions.pop(name, None)
@@ -114,27 +114,27 @@ class FakeConsul(FakeVault):
         key.index = self.index
         self.changed.notify_all()
 
-    def _session(self, asked: Asked, path: str, _given: dict[str, str]) -> Answer:
+    def _session(self, request: FakeRequest, path: str, _given: dict[str, str]) -> FakeResponse:
         self._expire()
         verb, _, name = path.partition("/")
         if verb == "create":
-            ttl = seconds(asked.json["TTL"])
+            ttl = seconds(request.json["TTL"])
             if not TTL_SECONDS[0] <= ttl <= TTL_SECONDS[1]:
-                return Answer(500, b"Invalid Session TTL")
+                return FakeResponse(500, b"Invalid Session TTL")
             name = str(uuid.uuid4())
-            self.sessions[name] = Session(ttl, seconds(asked.json.get("LockDelay", "15s")), self.now())
-            return Answer(200, json.dumps({"ID": name}).encode())
+            self.sessions[name] = Session(ttl, seconds(request.json.get("LockDelay", "15s")), self.now())
+            return FakeResponse(200, json.dumps({"ID": name}).encode())
         if verb == "renew":
             if name not in self.sessions:
-                return Answer(404, f"Session id '{name}' not found".encode())
+                return FakeResponse(404, f"Session id '{name}' not found".encode())
             self.sessions[name].renewed = self.now()
-            return Answer(200, json.dumps([{"ID": name, "TTL": f"{self.sessions[name].ttl:g}s"}]).encode())
-        self.end(name)
-        return Answer(200, b"true")
+            return FakeResponse(200, json.dumps([{"ID": name, "TTL": f"{self.sessions[name].ttl:g}s"}]).encode())
+        self.invalidate_session(name)
+        return FakeResponse(200, b"true")
 
-    def _kv(self, asked: Asked, name: str, given: dict[str, str]) -> Answer:
+    def _kv(self, request: FakeRequest, name: str, given: dict[str, str]) -> FakeResponse:
         self._expire()
-        if asked.method == "GET":
+        if request.method == "GET":
             if "index" in given:
                 since = int(given["index"])
                 self.changed.wait_for(
@@ -142,7 +142,7 @@ class FakeConsul(FakeVault):
                 )
             stored_entry = self.keys.get(name)
             if stored_entry is None:
-                return Answer(404, b"", {"X-Consul-Index": str(self.index)})
+                return FakeResponse(404, b"", {"X-Consul-Index": str(self.index)})
             entry = {
                 "Key": name,
                 "LockIndex": stored_entry.lock_index,
@@ -150,20 +150,20 @@ class FakeConsul(FakeVault):
                 "Flags": stored_entry.flags,
             }
             entry |= {"Session": stored_entry.session} if stored_entry.session else {}
-            return Answer(200, json.dumps([entry]).encode(), {"X-Consul-Index": str(stored_entry.index)})
+            return FakeResponse(200, json.dumps([entry]).encode(), {"X-Consul-Index": str(stored_entry.index)})
         key = self.keys.setdefault(name, Key())
         wanted, released = given.get("acquire", ""), given.get("release", "")
         if wanted:
             if wanted not in self.sessions:
-                return Answer(500, f"invalid session {wanted!r}".encode())
+                return FakeResponse(500, f"invalid session {wanted!r}".encode())
             if key.session not in ("", wanted) or self.now() < key.free_from:
-                return Answer(200, b"false")
+                return FakeResponse(200, b"false")
             key.lock_index += key.session != wanted
             key.session = wanted
         elif released:
             if key.session != released:
-                return Answer(200, b"false")
+                return FakeResponse(200, b"false")
             key.session = ""
-        key.value, key.flags = asked.body, int(given.get("flags", 0))
+        key.value, key.flags = request.body, int(given.get("flags", 0))
         self._touch(key)
-        return Answer(200, b"true")
+        return FakeResponse(200, b"true")

@@ -13,14 +13,14 @@ from urllib.parse import parse_qsl
 
 from joserfc import jwt
 from joserfc.jwk import RSAKey
-from support.fakes.vault import Answer, Asked, FakeVault
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault
 
 ADMIN = "admin@example.org"
 _SCOPES = {f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user")}
 
 
-def _respond(status: int, body: Any) -> Answer:
-    return Answer(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
+def _respond(status: int, body: Any) -> FakeResponse:
+    return FakeResponse(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
 
 
 class FakeGraph(FakeVault):
@@ -30,12 +30,12 @@ class FakeGraph(FakeVault):
         super().__init__()
         self.find_owner, self.groups = find_owner, groups
 
-    def respond(self, asked: Asked) -> Answer:
-        owner = self.find_owner(asked.headers.get("Authorization", "").removeprefix("Bearer "))
-        route = re.fullmatch(r"/v1\.0/(?:me|(?:[\w-]+/)?users/([\w-]+))/getMemberObjects", asked.path)
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        owner = self.find_owner(request.headers.get("Authorization", "").removeprefix("Bearer "))
+        route = re.fullmatch(r"/v1\.0/(?:me|(?:[\w-]+/)?users/([\w-]+))/getMemberObjects", request.path)
         if owner is None:
             return _respond(401, {"error": {"code": "InvalidAuthenticationToken", "message": "Invalid token."}})
-        if asked.method != "POST" or route is None or "securityEnabledOnly" not in asked.json:
+        if request.method != "POST" or route is None or "securityEnabledOnly" not in request.json:
             return _respond(400, {"error": {"code": "BadRequest", "message": "Invalid request."}})
         if route[1] not in {None, owner}:
             return _respond(403, {"error": {"code": "Authorization_RequestDenied", "message": "No privileges."}})
@@ -66,11 +66,11 @@ class FakeGoogle(FakeVault):
             }
         )
 
-    def respond(self, asked: Asked) -> Answer:
-        path, _, query = asked.path.partition("?")
-        if (asked.method, path) == ("POST", "/token"):
-            return self._issue_token(dict(parse_qsl(asked.body.decode())))
-        if asked.headers.get("Authorization") != "Bearer ya29.admin":
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        path, _, query = request.path.partition("?")
+        if (request.method, path) == ("POST", "/token"):
+            return self._issue_token(dict(parse_qsl(request.body.decode())))
+        if request.headers.get("Authorization") != "Bearer ya29.admin":
             return _respond(403, {"error": {"code": 403, "status": "PERMISSION_DENIED"}})
         parameters = dict(parse_qsl(query))
         member = parameters.get("userKey") or path.removeprefix("/users/")
@@ -84,7 +84,7 @@ class FakeGoogle(FakeVault):
         mask = parameters["customFieldMask"].split(",") if parameters.get("projection") == "custom" else []
         return _respond(200, {"customSchemas": {name: self.schemas[name] for name in mask}})
 
-    def _issue_token(self, form: dict[str, str]) -> Answer:
+    def _issue_token(self, form: dict[str, str]) -> FakeResponse:
         claims = jwt.decode(form["assertion"], _service_account_key(), ["RS256"]).claims
         is_valid = (
             form["grant_type"] == "urn:ietf:params:oauth:grant-type:jwt-bearer"

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import parse_qs
 
-from support.fakes.vault import Answer, Asked, FakeVault, running_fake
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, running_fake
 
 SCOPES = "read:org"
 
@@ -19,7 +19,7 @@ class FakeGitHub(FakeVault):
         self.organizations = {"acme": 7, "other": 8}
         self.users: dict[str, dict[str, Any]] = {}
         self.lead_away = ""
-        self.refusal: Answer | None = None
+        self.refusal: FakeResponse | None = None
 
     def token(self, login: str, organizations: list[str], teams: dict[str, list[str]] | None = None) -> str:
         """Create a user's token. `teams` holds team names by organization."""
@@ -43,15 +43,15 @@ class FakeGitHub(FakeVault):
     def _organization(self, name: str) -> dict[str, Any]:
         return {"login": name, "id": self.organizations[name], "url": f"https://api.github.com/orgs/{name}"}
 
-    def respond(self, asked: Asked) -> Answer:
+    def respond(self, request: FakeRequest) -> FakeResponse:
         if self.refusal is not None:
             return self.refusal
-        path, _, query = asked.path.partition("?")
-        assert asked.headers["User-Agent"]
+        path, _, query = request.path.partition("?")
+        assert request.headers["User-Agent"]
         if path.startswith("/orgs/"):
             known = path.removeprefix("/orgs/") in self.organizations
             return _json(self._organization(path[6:])) if known else _json({"message": "Not Found"}, 404)
-        user = self.users.get(asked.headers.get("Authorization", "").removeprefix("Bearer "))
+        user = self.users.get(request.headers.get("Authorization", "").removeprefix("Bearer "))
         if user is None:
             return _json({"message": "Bad credentials", "documentation_url": "https://docs.github.com/rest"}, 401)
         if path == "/user":
@@ -60,7 +60,7 @@ class FakeGitHub(FakeVault):
             path, user[path.removeprefix("/user/")], {name: int(values[0]) for name, values in parse_qs(query).items()}
         )
 
-    def _page(self, path: str, items: list[Any], query: dict[str, int]) -> Answer:
+    def _page(self, path: str, items: list[Any], query: dict[str, int]) -> FakeResponse:
         size, page = min(query.get("per_page", 30), 100), query.get("page", 1)
         links = {}
         if page * size < len(items):
@@ -69,8 +69,10 @@ class FakeGitHub(FakeVault):
         return _json(items[(page - 1) * size : page * size], **links)
 
 
-def _json(body: Any, status: int = 200, **headers: str) -> Answer:
-    return Answer(status, json.dumps(body).encode(), {"Content-Type": "application/json; charset=utf-8", **headers})
+def _json(body: Any, status: int = 200, **headers: str) -> FakeResponse:
+    return FakeResponse(
+        status, json.dumps(body).encode(), {"Content-Type": "application/json; charset=utf-8", **headers}
+    )
 
 
 @contextmanager

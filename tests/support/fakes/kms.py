@@ -16,7 +16,7 @@ class FakeKMS:
         self.name = name
         self.versions = [AEAD(bytes([len(name)]) * 31 + b"\x01")]
         self.failure = None
-        self.asked = 0
+        self.call_count = 0
         self.runs = 0
 
     async def encrypt(self, data_key):
@@ -46,6 +46,6 @@ class FakeKMS:
         return KMSSeal(kind, self)
 
     def _admit(self):
-        self.asked += 1
+        self.call_count += 1
         if self.failure is not None:
             raise self.failure

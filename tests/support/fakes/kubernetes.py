@@ -14,7 +14,7 @@ from typing import Any
 import trustme
 from joserfc import jwt
 from joserfc.jwk import RSAKey
-from support.fakes.vault import Answer, Asked, FakeVault, TLSServer, running_fake
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, TLSServer, running_fake
 
 REVIEWER = "reviewer-token"
 REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
@@ -56,24 +56,24 @@ class FakeCluster(FakeVault):
             }
         return token
 
-    def respond(self, asked: Asked) -> Answer:
-        bearer = asked.headers.get("Authorization", "").removeprefix("Bearer ")
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        bearer = request.headers.get("Authorization", "").removeprefix("Bearer ")
         if bearer != REVIEWER and bearer not in self.accounts:
             return _json(401, {"kind": "Status", "status": "Failure", "reason": "Unauthorized", "code": 401})
-        if (asked.method, asked.path) == ("POST", REVIEWS):
-            return _json(201, {**asked.json, "status": self._status(asked.json["spec"])})
-        if asked.method == "GET" and "/serviceaccounts/" in asked.path:
-            return self._account(asked.path)
-        namespace = asked.path.removeprefix("/api/v1/namespaces/")
-        if namespace != asked.path and not self.shows_namespaces:
+        if (request.method, request.path) == ("POST", REVIEWS):
+            return _json(201, {**request.json, "status": self._status(request.json["spec"])})
+        if request.method == "GET" and "/serviceaccounts/" in request.path:
+            return self._account(request.path)
+        namespace = request.path.removeprefix("/api/v1/namespaces/")
+        if namespace != request.path and not self.shows_namespaces:
             return _json(403, {"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})
-        if asked.method == "GET" and namespace in self.namespaces:
+        if request.method == "GET" and namespace in self.namespaces:
             return _json(
                 200, {"kind": "Namespace", "metadata": {"name": namespace, "labels": self.namespaces[namespace]}}
             )
         return _json(404, {"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})
 
-    def _account(self, path: str) -> Answer:
+    def _account(self, path: str) -> FakeResponse:
         """Return a service account to an authorized caller. `system:auth-delegator` alone is not authorized."""
         if not self.shows_accounts:
             return _json(403, {"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})
@@ -102,29 +102,29 @@ class FakeObjectStore(FakeVault):
         super().__init__()
         self.objects: dict[str, dict[str, Any]] = {}
 
-    def respond(self, asked: Asked) -> Answer:
-        path, _, query = asked.path.partition("?")
-        if asked.headers.get("Authorization") == "Bearer wrong":
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        path, _, query = request.path.partition("?")
+        if request.headers.get("Authorization") == "Bearer wrong":
             return _fail(401, "Unauthorized")
-        if asked.method == "POST":
+        if request.method == "POST":
             return (
-                self._issue_token(path, asked.json)
+                self._issue_token(path, request.json)
                 if path.endswith("/token")
-                else self._create(path, asked.json, query)
+                else self._create(path, request.json, query)
             )
-        if asked.method == "GET" and path.endswith(("serviceaccounts", "roles", "rolebindings")):
+        if request.method == "GET" and path.endswith(("serviceaccounts", "roles", "rolebindings")):
             items = [item for key, item in self.objects.items() if key.rpartition("/")[0] == path]
             return _json(200, {"kind": "List", "items": items})
         if path not in self.objects:
             return _fail(404, "not found")
         stored = self.objects[path]
-        if asked.method == "DELETE":
-            if asked.json and asked.json["preconditions"]["uid"] != stored["metadata"]["uid"]:
+        if request.method == "DELETE":
+            if request.json and request.json["preconditions"]["uid"] != stored["metadata"]["uid"]:
                 return _fail(409, "Precondition failed: UID in precondition")
             del self.objects[path]
         return _json(200, stored)
 
-    def _create(self, collection: str, body: dict[str, Any], query: str) -> Answer:
+    def _create(self, collection: str, body: dict[str, Any], query: str) -> FakeResponse:
         path = f"{collection}/{body['metadata']['name']}"
         namespace = re.search("/namespaces/[^/]+", collection)
         if namespace and f"/api/v1{namespace[0]}" not in self.objects:
@@ -136,7 +136,7 @@ class FakeObjectStore(FakeVault):
             self.objects[path] = created
         return _json(201, created)
 
-    def _issue_token(self, path: str, body: dict[str, Any]) -> Answer:
+    def _issue_token(self, path: str, body: dict[str, Any]) -> FakeResponse:
         if path.removesuffix("/token") not in self.objects:
             return _fail(404, "serviceaccounts not found")
         spec = body["spec"] | {"expirationSeconds": min(body["spec"].get("expirationSeconds", 3600), 86400)}
@@ -145,12 +145,12 @@ class FakeObjectStore(FakeVault):
         return _json(201, {"kind": "TokenRequest", "spec": spec, "status": {"token": token}})
 
 
-def _fail(status: int, message: str) -> Answer:
+def _fail(status: int, message: str) -> FakeResponse:
     return _json(status, {"kind": "Status", "status": "Failure", "message": message, "code": status})
 
 
-def _json(status: int, body: dict[str, Any]) -> Answer:
-    return Answer(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
+def _json(status: int, body: dict[str, Any]) -> FakeResponse:
+    return FakeResponse(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from strongroom_node.sdk.web.response import WebDisconnected
 DATE_SECONDS_MAX = 300
 
 
-def answered(status, body):
+def build_response(status, body):
     return WebResponse(status, {}, body if isinstance(body, bytes) else json.dumps(body).encode())
 
 
@@ -25,7 +25,7 @@ class FakeService:
 
     def __init__(self, clock, **people):
         self.clock, self.people = clock, people
-        self.asked = []
+        self.requests = []
         self.is_away = False
         self.disconnects = 0
 
@@ -37,8 +37,8 @@ class FakeService:
             raise WebDisconnected("the server closed the connection")
         parts = urlsplit(url)
         assert parts.scheme == "https"
-        self.asked.append(parts.path)
-        return self.answer(method, parts, headers or {}, body or b"")
+        self.requests.append(parts.path)
+        return self.respond(method, parts, headers or {}, body or b"")
 
 
 class FakeDuo(FakeService):
@@ -46,11 +46,13 @@ class FakeDuo(FakeService):
 
     ikey, skey, host = "DIXXXX", "a secret of forty characters, more or less", "api-1.duosecurity.example"
 
-    def answer(self, method, parts, headers, body):
+    def respond(self, method, parts, headers, body):
         fields = dict(parse_qsl(body.decode(), keep_blank_values=True, strict_parsing=True))
         if not self.is_signed(method, parts, headers, fields):
-            return answered(401, {"stat": "FAIL", "code": 40103, "message": "Invalid signature in request credentials"})
-        return answered(200, {"stat": "OK", "response": {"result": self.result(parts.path, fields)}})
+            return build_response(
+                401, {"stat": "FAIL", "code": 40103, "message": "Invalid signature in request credentials"}
+            )
+        return build_response(200, {"stat": "OK", "response": {"result": self.result(parts.path, fields)}})
 
     def is_signed(self, method, parts, headers, fields):
         sent = parsedate_to_datetime(headers["Date"]).timestamp()
@@ -87,35 +89,35 @@ class FakeOkta(FakeService):
         self.emails = {}
         """The primary addresses that differ from the user's login."""
 
-    def answer(self, method, parts, headers, body):
+    def respond(self, method, parts, headers, body):
         if parts.netloc != self.host or headers.get("Authorization") != f"SSWS {self.token}":
-            return answered(401, {"errorCode": "E0000011", "errorSummary": "Invalid token provided"})
+            return build_response(401, {"errorCode": "E0000011", "errorSummary": "Invalid token provided"})
         if parts.path == "/api/v1/users":
             email = json.loads(dict(parse_qsl(parts.query))["filter"].removeprefix("profile.email eq "))
             logins = [login for login in self.people if self.emails.get(login, login) == email]
-            return answered(200, [{"id": f"id-{login}", "profile": {"email": email}} for login in logins])
+            return build_response(200, [{"id": f"id-{login}", "profile": {"email": email}} for login in logins])
         path = parts.path.removeprefix("/api/v1/users/")
         who, _, rest = path.partition("/")
         wish = self.people.get(unquote(who).removeprefix("id-"))
         if wish is None:
-            return answered(404, {"errorCode": "E0000007"})
+            return build_response(404, {"errorCode": "E0000007"})
         user = "id-" + unquote(who).removeprefix("id-")
         if not rest:
-            return answered(200, {"id": user, "profile": {"email": user.removeprefix("id-")}})
+            return build_response(200, {"id": user, "profile": {"email": user.removeprefix("id-")}})
         assert who.startswith("id-")
         if rest == "factors":
             kinds = ["sms"] if wish == "none" else ["sms", "push"]
-            return answered(
+            return build_response(
                 200, [{"id": f"f-{kind}", "factorType": kind, "provider": "OKTA", "status": "ACTIVE"} for kind in kinds]
             )
         if (method, rest) == ("POST", "factors/f-push/verify"):
             self.left = self.polls
             poll = f"https://elsewhere.example/api/v1/users/{user}/factors/f-push/transactions/t-1"
-            return answered(201, {"factorResult": "WAITING", "_links": {"poll": {"href": poll}}})
+            return build_response(201, {"factorResult": "WAITING", "_links": {"poll": {"href": poll}}})
         assert (method, rest) == ("GET", "factors/f-push/transactions/t-1")
         self.left -= 1
         ended = {"yes": "SUCCESS", "no": "REJECTED"}.get(wish, "WAITING")
-        return answered(200, {"factorResult": "WAITING" if self.left > 0 else ended})
+        return build_response(200, {"factorResult": "WAITING" if self.left > 0 else ended})
 
 
 class FakePingID(FakeService):
@@ -123,30 +125,30 @@ class FakePingID(FakeService):
 
     key, token, org = b"k" * 32, "tok", "org-1"
     idp_url = "https://idp.pingidentity.example/pingid"
-    answer_key = key
+    response_key = key
 
-    def answer(self, method, parts, headers, body):
+    def respond(self, method, parts, headers, body):
         assert (method, parts.path) == ("POST", "/pingid/rest/4/authonline/do")
         head, payload, signature = body.split(b".")
-        header, request = self.opened(head), self.opened(payload)
+        header, request = self.decode_part(head), self.decode_part(payload)
         if not hmac.compare_digest(signature, self.signature(self.key, head + b"." + payload)):
-            return answered(403, b"")
+            return build_response(403, b"")
         assert header == {"alg": "HS256", "org_alias": self.org, "token": self.token}
         assert (request["reqHeader"]["orgAlias"], request["reqHeader"]["secretKey"]) == (self.org, self.token)
         request_body = request["reqBody"]
         assert (request_body["authType"], request_body["spAlias"]) == ("CONFIRM", "web")
         said = 200 if self.people.get(request_body["userName"]) == "yes" else 10564
-        return answered(200, self.signed({"responseBody": {"errorId": said, "errorMsg": "", "uniqueMsgId": "m"}}))
+        return build_response(200, self.sign({"responseBody": {"errorId": said, "errorMsg": "", "uniqueMsgId": "m"}}))
 
-    def signed(self, payload):
-        parts = [self.packed({"alg": "HS256"}), self.packed(payload)]
-        return b".".join([*parts, self.signature(self.answer_key, b".".join(parts))])
+    def sign(self, payload):
+        parts = [self.encode_part({"alg": "HS256"}), self.encode_part(payload)]
+        return b".".join([*parts, self.signature(self.response_key, b".".join(parts))])
 
     def signature(self, key, signed):
         return base64.urlsafe_b64encode(hmac.digest(key, signed, "sha256")).rstrip(b"=")
 
-    def packed(self, value):
+    def encode_part(self, value):
         return base64.urlsafe_b64encode(json.dumps(value).encode()).rstrip(b"=")
 
-    def opened(self, part):
+    def decode_part(self, part):
         return json.loads(base64.urlsafe_b64decode(part + b"=" * (-len(part) % 4)))

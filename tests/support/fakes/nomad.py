@@ -7,41 +7,41 @@ import json
 import uuid
 from dataclasses import dataclass, field
 
-from support.fakes.vault import Answer, Asked, FakeVault
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault
 
 
 @dataclass
 class FakeNomad(FakeVault):
     tokens: dict[str, dict] = field(default_factory=dict)
 
-    def respond(self, asked: Asked) -> Answer:
-        path = asked.path.partition("?")[0]
-        if (asked.method, path) in self.answers:
-            return super().respond(asked)
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        path = request.path.partition("?")[0]
+        if (request.method, path) in self.responses:
+            return super().respond(request)
         if path == "acl/bootstrap":
             if self.tokens:
-                return Answer(400, b"ACL bootstrap already done (reset index: 7)")
+                return FakeResponse(400, b"ACL bootstrap already done (reset index: 7)")
             return self._create({"Name": "Bootstrap Token", "Type": "management", "Global": True})
-        secret_id = asked.headers.get("X-Nomad-Token")
+        secret_id = request.headers.get("X-Nomad-Token")
         caller = next((token for token in self.tokens.values() if token["SecretID"] == secret_id), None)
         if caller is not None and path == "acl/token/self":
             return _build_response(caller)
         if caller is None or caller["Type"] != "management":
-            return Answer(403, b"Permission denied")
+            return FakeResponse(403, b"Permission denied")
         if path == "acl/token":
-            return self._create(asked.json)
+            return self._create(request.json)
         if path == "acl/tokens":
             return _build_response([{**token, "SecretID": ""} for token in self.tokens.values()])
         accessor_id = path.removeprefix("acl/token/")
         if self.tokens.pop(accessor_id, None) is None:
-            return Answer(400, f"Cannot delete nonexistent tokens: {accessor_id}".encode())
-        return Answer(200, b"", {"X-Nomad-Index": "1"})
+            return FakeResponse(400, f"Cannot delete nonexistent tokens: {accessor_id}".encode())
+        return FakeResponse(200, b"", {"X-Nomad-Index": "1"})
 
-    def _create(self, fields: dict) -> Answer:
+    def _create(self, fields: dict) -> FakeResponse:
         token = {**fields, "AccessorID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4())}
         self.tokens[token["AccessorID"]] = token
         return _build_response(token)
 
 
-def _build_response(body) -> Answer:
-    return Answer(200, json.dumps(body).encode(), {"X-Nomad-Index": "1"})
+def _build_response(body) -> FakeResponse:
+    return FakeResponse(200, json.dumps(body).encode(), {"X-Nomad-Index": "1"})

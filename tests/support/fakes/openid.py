@@ -55,20 +55,20 @@ class _Client(ClientMixin):
 
 @dataclass
 class _Code(AuthorizationCodeMixin):
-    asked: dict[str, str]
+    parameters: dict[str, str]
     auth_time: int = field(default_factory=lambda: int(time.time()))
 
     def __getattr__(self, name):
-        return self.asked.get(name)
+        return self.parameters.get(name)
 
     def get_redirect_uri(self):
-        return self.asked["redirect_uri"]
+        return self.parameters["redirect_uri"]
 
     def get_scope(self):
-        return self.asked["scope"]
+        return self.parameters["scope"]
 
     def get_nonce(self):
-        return self.asked.get("nonce")
+        return self.parameters.get("nonce")
 
     def get_auth_time(self):
         return self.auth_time
@@ -118,15 +118,15 @@ class OpenIDProvider:
         self.document: dict[str, object] = {}
         self.claims: dict[str, object] = {}
         self.takes_codes_twice = False
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.codes: dict[str, _Code] = {}
         self.devices: dict[str, DeviceCredentialDict] = {}
         self.decisions: dict[str, bool] = {}
         """Whether the user has allowed or denied each user code."""
         self.demands_slow_down = False
         self.tokens: dict[str, _Token] = {}
-        self.authority = trustme.CA()
-        self.certificate = self.authority.cert_pem.bytes().decode()
+        self.ca = trustme.CA()
+        self.certificate = self.ca.cert_pem.bytes().decode()
         self.address = ""
         self.app = self._app()
 
@@ -150,15 +150,15 @@ class OpenIDProvider:
     def client_tls(self) -> ssl.SSLContext:
         """Return the CA certificate that verifies only this provider."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.authority.configure_trust(context)
+        self.ca.configure_trust(context)
         return context
 
     def _app(self) -> Flask:
         provider, app = self, Flask("provider")
 
         class Grant(AuthorizationCodeGrant):
-            def save_authorization_code(self, code, asked):
-                provider.codes[code] = _Code(dict(asked.payload.data))
+            def save_authorization_code(self, code, oauth_request):
+                provider.codes[code] = _Code(dict(oauth_request.payload.data))
 
             def query_authorization_code(self, code, client):
                 return provider.codes.get(code)
@@ -171,7 +171,7 @@ class OpenIDProvider:
                 return provider.user
 
         class Code(OpenIDCode):
-            def exists_nonce(self, nonce, asked):
+            def exists_nonce(self, nonce, oauth_request):
                 return False
 
             def resolve_client_private_key(self, client):
@@ -204,7 +204,7 @@ class OpenIDProvider:
 
         @app.before_request
         def note():
-            provider.asked.append(request.path)
+            provider.requests.append(request.path)
 
         @app.get("/.well-known/openid-configuration")
         def document():
@@ -285,7 +285,7 @@ def running_provider() -> Iterator[OpenIDProvider]:
     """Run a provider on loopback, at `address`."""
     provider = OpenIDProvider()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    provider.authority.issue_cert("127.0.0.1").configure_cert(context)
+    provider.ca.issue_cert("127.0.0.1").configure_cert(context)
     server = make_server("127.0.0.1", 0, provider.app, threaded=True, request_handler=_Quiet, ssl_context=context)
     provider.address = f"https://127.0.0.1:{server.server_port}"
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from support.fakes.vault import Answer, Asked, FakeVault, running_fake
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, running_fake
 
 ADMIN, PASSWORD = "vault", "s3cret"
 
@@ -31,45 +31,45 @@ class FakeRabbitMQ(FakeVault):
         """The connection settings for an engine."""
         return {"connection_uri": self.address, "username": ADMIN, "password": PASSWORD}
 
-    def respond(self, asked: Asked) -> Answer:
-        login = base64.b64decode(asked.headers.get("Authorization", "").removeprefix("Basic ")).decode()
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        login = base64.b64decode(request.headers.get("Authorization", "").removeprefix("Basic ")).decode()
         if login != f"{ADMIN}:{PASSWORD}":
-            return _refused(401, "Login failed")
-        if not asked.path.startswith("/api/"):
-            return Answer(404, b"<html>Not Found</html>")  # from a reverse proxy
-        if asked.path == "/api/whoami":
-            return Answer(200, json.dumps({"name": ADMIN, "tags": self.tags}).encode())
-        if asked.method == "GET":
-            name = asked.path.removeprefix("/api/users").removeprefix("/")
-            return Answer(200, b"[]") if not name or name in self.users else _refused(404, "Not Found")
-        self.changes.append(f"{asked.method} {asked.path}")
+            return _build_error(401, "Login failed")
+        if not request.path.startswith("/api/"):
+            return FakeResponse(404, b"<html>Not Found</html>")  # from a reverse proxy
+        if request.path == "/api/whoami":
+            return FakeResponse(200, json.dumps({"name": ADMIN, "tags": self.tags}).encode())
+        if request.method == "GET":
+            name = request.path.removeprefix("/api/users").removeprefix("/")
+            return FakeResponse(200, b"[]") if not name or name in self.users else _build_error(404, "Not Found")
+        self.changes.append(f"{request.method} {request.path}")
         how = self.fail_at.pop(len(self.changes), "")
         if how == "before":
-            return Answer(500)
-        response = self._change(asked)
-        return Answer(500) if how == "after" else response
+            return FakeResponse(500)
+        response = self._change(request)
+        return FakeResponse(500) if how == "after" else response
 
-    def _change(self, asked: Asked) -> Answer:
-        kind, vhost, name = re.fullmatch(r"/api/([a-z-]+)/(?:(.+)/)?([^/]+)", asked.path).groups()
-        if kind == "users" and asked.method == "DELETE":
-            return Answer(204) if self.users.pop(name, None) is not None else _refused(404, "Not Found")
+    def _change(self, request: FakeRequest) -> FakeResponse:
+        kind, vhost, name = re.fullmatch(r"/api/([a-z-]+)/(?:(.+)/)?([^/]+)", request.path).groups()
+        if kind == "users" and request.method == "DELETE":
+            return FakeResponse(204) if self.users.pop(name, None) is not None else _build_error(404, "Not Found")
         if kind == "users":
-            if "tags" not in asked.json:
-                return _refused(400, "tags_not_present")
+            if "tags" not in request.json:
+                return _build_error(400, "tags_not_present")
             is_new = name not in self.users
-            self.users[name] = {**asked.json, "permissions": {}, "topic-permissions": {}}
-            return Answer(201 if is_new else 204)
+            self.users[name] = {**request.json, "permissions": {}, "topic-permissions": {}}
+            return FakeResponse(201 if is_new else 204)
         if vhost != "/" or name not in self.users:
-            return _refused(400, "vhost_or_user_not_found")
-        rights = asked.json
+            return _build_error(400, "vhost_or_user_not_found")
+        rights = request.json
         if "(" in rights.values():
-            return _refused(400, ["invalid_regexp", [40]])
+            return _build_error(400, ["invalid_regexp", [40]])
         self.users[name][kind][rights.pop("exchange", vhost)] = rights
-        return Answer(201)
+        return FakeResponse(201)
 
 
-def _refused(status: int, reason: str | list[Any]) -> Answer:
-    return Answer(status, json.dumps({"error": "refused", "reason": reason}).encode())
+def _build_error(status: int, reason: str | list[Any]) -> FakeResponse:
+    return FakeResponse(status, json.dumps({"error": "refused", "reason": reason}).encode())
 
 
 @contextmanager

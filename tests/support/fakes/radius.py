@@ -15,8 +15,8 @@ class FakeRADIUS(asyncio.DatagramProtocol):
     secret = SECRET
 
     def __init__(self):
-        self.asked = []
-        self.answer = self.usual
+        self.requests = []
+        self.respond = self.respond_correctly
         self.port = 0
 
     def connection_made(self, transport):
@@ -24,23 +24,23 @@ class FakeRADIUS(asyncio.DatagramProtocol):
         self.port = transport.get_extra_info("sockname")[1]
 
     def datagram_received(self, data, address):
-        question = AuthPacket(packet=data, secret=SECRET.encode())
-        assert question.message_authenticator
-        assert question.verify_message_authenticator()
+        request = AuthPacket(packet=data, secret=SECRET.encode())
+        assert request.message_authenticator
+        assert request.verify_message_authenticator()
         assert data[20] == 80, "an HMAC goes before whatever an attacker may choose"
-        self.asked.append(question)
-        for datagram in self.answer(question):
+        self.requests.append(request)
+        for datagram in self.respond(request):
             self.transport.sendto(datagram, address)
 
-    def usual(self, question):
+    def respond_correctly(self, request):
         """Build a correct, signed response."""
-        return [self.reply(question, AccessAccept if self.knows(question) else AccessReject)]
+        return [self.reply(request, AccessAccept if self.has_valid_password(request) else AccessReject)]
 
-    def knows(self, question):
-        return PEOPLE.get(question[1][0].decode()) == question.PwDecrypt(question[2][0])
+    def has_valid_password(self, request):
+        return PEOPLE.get(request[1][0].decode()) == request.PwDecrypt(request[2][0])
 
-    def reply(self, question, code, secret=SECRET, *, signed=True):
-        packet = question.CreateReply(message_authenticator=signed)
+    def reply(self, request, code, secret=SECRET, *, signed=True):
+        packet = request.CreateReply(message_authenticator=signed)
         packet.code, packet.secret = code, secret.encode()
         if signed:
             packet.add_message_authenticator()

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from urllib.parse import parse_qsl
 from xml.etree import ElementTree as ET
 
-from support.fakes.vault import Answer, Asked, FakeVault, running_fake
+from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, running_fake
 from support.harness.node import Node
 from support.servers.moto import CALL_SECONDS_MAX, Moto
 
@@ -42,29 +42,33 @@ class StrictAWS(FakeVault):
     def actions(self) -> list[str]:
         return [call["Action"] for call in self.calls]
 
-    def begin(self, **fail_at: str) -> None:
+    def reset(self, **fail_at: str) -> None:
         """Clear the recorded requests; `n2="before"` fails the second one from now."""
         self.calls.clear()
         self.fail_at = {int(name[1:]): how for name, how in fail_at.items()}
 
-    def respond(self, asked: Asked) -> Answer:
-        call = dict(parse_qsl(asked.body.decode()))
+    def respond(self, received: FakeRequest) -> FakeResponse:
+        call = dict(parse_qsl(received.body.decode()))
         self.calls.append(call)
         how = self.fail_at.pop(len(self.calls), "")
         if how not in {"", "before", "after"}:
             code, _, reason = how.partition(": ")
-            return Answer(400, _ERROR.format(code, reason or f"the test wants it for {call.get('UserName')}").encode())
+            return FakeResponse(
+                400, _ERROR.format(code, reason or f"the test wants it for {call.get('UserName')}").encode()
+            )
         if how == "before":
-            return Answer(500)
+            return FakeResponse(500)
         if call["Action"] in self.denied:
-            return Answer(403, _ERROR.format("AccessDenied", f"not authorized to perform {call['Action']}").encode())
-        refusal = self._refusal(call)
-        response = Answer(409, _ERROR.format(*refusal).encode()) if refusal else self._pass_on(asked)
+            return FakeResponse(
+                403, _ERROR.format("AccessDenied", f"not authorized to perform {call['Action']}").encode()
+            )
+        refusal = self._find_error(call)
+        response = FakeResponse(409, _ERROR.format(*refusal).encode()) if refusal else self._forward(received)
         if call["Action"].startswith("List") and response.status == 200:
             response = self._paginate(response, int(call.get("Marker", 0)))
-        return Answer(500) if how == "after" else response
+        return FakeResponse(500) if how == "after" else response
 
-    def _paginate(self, answer: Answer, start: int) -> Answer:
+    def _paginate(self, answer: FakeResponse, start: int) -> FakeResponse:
         root, end = ET.fromstring(answer.body), start + self.page_size
         result = next(child for child in root if child.tag.endswith("Result"))
         members = result.find("*/{*}member/..")
@@ -76,9 +80,9 @@ class StrictAWS(FakeVault):
         ET.SubElement(result, "IsTruncated").text = str(is_truncated).lower()
         if is_truncated:
             ET.SubElement(result, "Marker").text = str(end)
-        return Answer(200, ET.tostring(root))
+        return FakeResponse(200, ET.tostring(root))
 
-    def _refusal(self, call: dict[str, str]) -> tuple[str, str] | None:
+    def _find_error(self, call: dict[str, str]) -> tuple[str, str] | None:
         """Check for the errors that AWS returns and moto does not."""
         user = call.get("UserName", "")
         if call["Action"] == "CreateUser" and len(user) > 64:
@@ -100,13 +104,13 @@ class StrictAWS(FakeVault):
             return "ValidationError", "Value at 'policy' must have length less than or equal to 2048"
         return None
 
-    def _pass_on(self, asked: Asked) -> Answer:
-        request = urllib.request.Request(self.moto.address, asked.body, asked.headers)
+    def _forward(self, received: FakeRequest) -> FakeResponse:
+        request = urllib.request.Request(self.moto.address, received.body, received.headers)
         try:
             with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
-                return Answer(response.status, response.read())
+                return FakeResponse(response.status, response.read())
         except urllib.error.HTTPError as refused:
-            return Answer(refused.code, refused.read())
+            return FakeResponse(refused.code, refused.read())
 
 
 @contextmanager
@@ -116,13 +120,13 @@ def running_strict_aws(moto: Moto) -> Iterator[StrictAWS]:
         yield strict
 
 
-def keys_of(moto: Moto, user: str) -> list[str]:
+def list_access_keys(moto: Moto, user: str) -> list[str]:
     """Return the access keys of a user, oldest first."""
     listed = moto.call("iam", "ListAccessKeys", UserName=user)
     return [key.text or "" for key in listed.iterfind(".//{*}AccessKeyId")]
 
 
-async def task_done(node: Node, kind: str, name: str, seconds: float = 31.0, mount: str = "aws/") -> None:
+async def run_due_task(node: Node, kind: str, name: str, seconds: float = 31.0, mount: str = "aws/") -> None:
     """Advance the clock, and run the mount's task that becomes due."""
     engine = node.core.components.router.find(mount).engine
     node.time += seconds

@@ -14,7 +14,7 @@ import trustme
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class FakeRequest:
     """One request. `path` is decoded and without `/v1/`, with its query."""
 
     method: str
@@ -28,7 +28,7 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class FakeResponse:
     status: int = 200
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=dict)
@@ -39,29 +39,29 @@ class FakeVault:
     """Holds responses by method and path. Several for one path are returned in order, and the last one repeats."""
 
     address: str = ""
-    asked: list[Asked] = field(default_factory=list)
-    answers: dict[tuple[str, str], list[Answer]] = field(default_factory=dict)
+    requests: list[FakeRequest] = field(default_factory=list)
+    responses: dict[tuple[str, str], list[FakeResponse]] = field(default_factory=dict)
 
-    def answer(self, method: str, path: str, body: Any = None, status: int = 200, **headers: str) -> None:
+    def add_response(self, method: str, path: str, body: Any = None, status: int = 200, **headers: str) -> None:
         content = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
         named = {name.replace("_", "-"): value for name, value in headers.items()}
-        self.answers.setdefault((method, path), []).append(Answer(status, content, named))
+        self.responses.setdefault((method, path), []).append(FakeResponse(status, content, named))
 
-    def next_answer(self, method: str, path: str) -> Answer:
-        prepared = self.answers.get((method, path)) or self.answers.get((method, path.partition("?")[0]))
+    def next_response(self, method: str, path: str) -> FakeResponse:
+        prepared = self.responses.get((method, path)) or self.responses.get((method, path.partition("?")[0]))
         if not prepared:
-            return Answer(404, b'{"errors":[]}')
+            return FakeResponse(404, b'{"errors":[]}')
         return prepared.pop(0) if len(prepared) > 1 else prepared[0]
 
-    def respond(self, asked: Asked) -> Answer:
+    def respond(self, request: FakeRequest) -> FakeResponse:
         """Return the response to a request. Fakes of other services override this."""
-        return self.next_answer(asked.method, asked.path)
+        return self.next_response(request.method, request.path)
 
     def paths(self) -> list[str]:
-        return [f"{request.method} {request.path}" for request in self.asked]
+        return [f"{request.method} {request.path}" for request in self.requests]
 
 
-def _handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
+def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         def handle_one_request(self) -> None:
             self.raw_requestline = self.rfile.readline(65537)
@@ -70,8 +70,8 @@ def _handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
                 return
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
             path = unquote(self.path).removeprefix("/v1/")
-            request = Asked(self.command, path, dict(self.headers.items()), body)
-            vault.asked.append(request)
+            request = FakeRequest(self.command, path, dict(self.headers.items()), body)
+            vault.requests.append(request)
             response = vault.respond(request)
             self.send_response(response.status)
             for name, value in response.headers.items():
@@ -103,7 +103,7 @@ def running_fake(
 ) -> Iterator[FakeVault]:
     """Run a fake on a free loopback port, or with the given server class and its options."""
     vault = vault or FakeVault()
-    server = server_class(options.pop("server_address", ("127.0.0.1", 0)), _handler(vault), **options)
+    server = server_class(options.pop("server_address", ("127.0.0.1", 0)), _build_handler(vault), **options)
     server.daemon_threads = True
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
     thread.start()

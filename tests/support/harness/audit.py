@@ -16,7 +16,7 @@ from strongroom_node.runtime.host import HostServices
 _MARKER_NUMBERS = itertools.count()
 
 
-def entries_in(file: Path) -> list[dict[str, Any]]:
+def read_audit_entries(file: Path) -> list[dict[str, Any]]:
     """Return the complete lines; the last one may be partly written."""
     written, _, _ = file.read_text().rpartition("\n")
     return [json.loads(line) for line in written.splitlines()]

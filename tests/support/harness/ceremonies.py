@@ -9,7 +9,7 @@ TOKEN = "hvs.abcdefghijklmnopqrstuvwx"
 STATIC = {"current_key_id": "k1", "current_key": "11" * 32}
 
 
-def forged_beside(*shares):
+def forge_share(*shares):
     """Return an invalid key share, with a coordinate that none of the given shares has."""
     taken = {int(share[-2:], 16) for share in shares}
     coordinate = next(x for x in range(1, 256) if x not in taken)

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 
 
-def reach_only(monkeypatch: pytest.MonkeyPatch, *servers: str) -> None:
+def restrict_connections(monkeypatch: pytest.MonkeyPatch, *servers: str) -> None:
     """Let the running loop connect to these addresses only, given as URLs. Others fail the test."""
     loop = asyncio.get_running_loop()
     connect, allowed = loop.sock_connect, {(urlsplit(url).hostname, urlsplit(url).port) for url in servers}

@@ -34,7 +34,7 @@ class FakeSettings:
 
 
 class FakeCore:
-    """Records every request, and echoes it or responds with `answer`."""
+    """Records every request, and echoes it or responds with `respond`."""
 
     leader = Core.leader
     cluster = StandaloneBackend(None)
@@ -42,13 +42,13 @@ class FakeCore:
     replication = SimpleNamespace(store=SimpleNamespace(state=SiteState()))
     audit_manager = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
 
-    def __init__(self, answer=None):
+    def __init__(self, respond=None):
         self.components = self.dispatcher = self.metrics = self
         self.login_pool = self.watchers = SimpleNamespace(
             drop_queued_work=lambda _task: None, unregister=lambda _task: None
         )
         self.requests = []
-        self.answer = answer
+        self.respond = respond
         self.barrier = Barrier()
         self.settings = FakeSettings()
         self.seal_manager = Barrier()
@@ -56,11 +56,11 @@ class FakeCore:
 
     async def handle(self, request):
         self.requests.append(request)
-        if self.answer is None:
+        if self.respond is None:
             return Response(
                 data={"operation": request.operation.value, "path": request.path, "size": len(request.body)}
             )
-        return await self.answer(request)
+        return await self.respond(request)
 
     def health(self):
         return self.state
@@ -177,13 +177,13 @@ class Edge:
         self.listener.expire_connections(self.listener.loop.time() + 1e9)
 
 
-def listener_over(core=None, **settings):
+def build_listener(core=None, **settings):
     return Listener(CoreResponder(core or FakeCore(), ListenerSettings(**settings)))
 
 
 @asynccontextmanager
 async def edge(core=None, **settings):
-    listener = listener_over(core, port=0, **settings)
+    listener = build_listener(core, port=0, **settings)
     await listener.start()
     running_listener = Edge(listener.responder.core, listener)
     try:

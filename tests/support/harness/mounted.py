@@ -28,7 +28,7 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 
-class MadeHere:
+class DirectIntent:
     """An intent without a lease store, which commits the engine's writes directly."""
 
     def __init__(self, view: StorageView, request: Request, secret: Secret) -> None:
@@ -124,9 +124,9 @@ class System:
         """There are no policies here: every caller is like the root token."""
         return True
 
-    def intend(self, request: Request, secret: Secret, **how: Any) -> "MadeHere":
+    def intend(self, request: Request, secret: Secret, **how: Any) -> "DirectIntent":
         """Behave as the node does for a caller that may hold leases."""
-        return MadeHere(self.view, request, secret)
+        return DirectIntent(self.view, request, secret)
 
     def has_lease(self, lease_id: str) -> bool:
         return False
@@ -166,7 +166,7 @@ async def open_memory(clock: FakeClock) -> LocalStore:
     return store
 
 
-def a_mount(kind: str, *, is_auth: bool = False, options: dict[str, str] | None = None, **config: Any) -> Mount:
+def build_mount(kind: str, *, is_auth: bool = False, options: dict[str, str] | None = None, **config: Any) -> Mount:
     """Build a mount table entry at its type's default path."""
     accessor = f"auth_{kind}_0a1b2c3d" if is_auth else f"{kind}_0a1b2c3d"
     return Mount(
@@ -237,7 +237,7 @@ class Mounted:
         response = await self.request(operation, path, data, **more)
         return None if response is None else json_of(response)
 
-    def standing(self, login: Login) -> list[int]:
+    def record_indexes(self, login: Login) -> list[int]:
         """Return the value that the core compares during a login's MFA wait. A change cancels the login."""
         return [self.view.index_of(key) for key in login.records]
 

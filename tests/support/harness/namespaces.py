@@ -30,7 +30,7 @@ async def create_token(node, prefix: str, rules: str = EVERYTHING, name: str = "
     return (await node.request("update", f"{prefix}auth/token/create", policies=[name], **wishes)).auth.client_token
 
 
-async def ask_in(node, header: str, operation: str, path: str, token: str = "root", /, **data):
+async def request_in(node, header: str, operation: str, path: str, token: str = "root", /, **data):
     """Send a request with a namespace header."""
     request = Request(Operation(operation), path, data, "r", token, "127.0.0.1", namespace=header)
     return await node.core.dispatcher.handle(request)

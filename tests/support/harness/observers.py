@@ -18,7 +18,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid
 
 
-class Mapped:
+class MappedStore:
     """A read-only view of another process's store, like `LMDBBackend` with `read_only`."""
 
     def __init__(self, store) -> None:
@@ -36,7 +36,7 @@ class Mapped:
         return getattr(self._store, name)
 
 
-class Copied(Mapped):
+class CopiedStore(MappedStore):
     """A replica that applies every change, and is rebuilt when the store is replaced."""
 
     def __init__(self, store) -> None:
@@ -59,7 +59,7 @@ class Copied(Mapped):
         super().reopen()
 
 
-class Onlooker:
+class Observer:
     """Serves requests from such a view, and forwards the rest to `core`. Call `start` before use."""
 
     def __init__(self, core, backend) -> None:
@@ -69,7 +69,7 @@ class Onlooker:
         self.log.on_applied.append(partial(self._follow, self.barrier.keys.refresh))
         self.log.on_replaced.append(partial(self._follow, self.barrier.on_store_replaced))
 
-    async def start(self) -> "Onlooker":
+    async def start(self) -> "Observer":
         await self.log.read_index()
         self.barrier.unseal(self._core.components.barrier.keys.root_key())
         with mock.patch.object(pipeline, "NodeServices", partial(NodeServices, now=self._core.now)):
@@ -82,26 +82,26 @@ class Onlooker:
     async def _era(self) -> int:
         return self._core.store.log.era
 
-    def _follow(self, take_up) -> None:
+    def _follow(self, reload_keys) -> None:
         try:
-            take_up()
+            reload_keys()
         except RootKeyInvalid:
             self.barrier.keys.import_root_key(self._core.components.barrier.keys.export_root_key())
 
     async def forward(self, _peer, _address, _header, payload, _seconds):
         """Handle a forwarded request as the core process does for its workers."""
         request = decode_request(payload, defer_forwarded_body)
-        return pack_response(await _answer(self._core.dispatcher, request))
+        return pack_response(await _dispatch(self._core.dispatcher, request))
 
 
-async def answer_of(dispatcher, operation, path, data, token, address):
+async def fetch_response(dispatcher, operation, path, data, token, address):
     """Return the status and body that a client would receive."""
     request = Request(Operation(operation), path, data, "r", token, address)
-    response = await _answer(dispatcher, request)
+    response = await _dispatch(dispatcher, request)
     return response.status, response.body
 
 
-async def _answer(dispatcher, request):
+async def _dispatch(dispatcher, request):
     try:
         return encode_response(request.id, await dispatcher.handle(request))
     except Exception as error:  # as the listener does

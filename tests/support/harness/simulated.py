@@ -11,7 +11,7 @@ from strongroom_cluster.raft import clock as raft_clock
 
 
 @contextmanager
-def real_world_after() -> Iterator[None]:
+def restoring_real_clock() -> Iterator[None]:
     """Silence pysyncobj within the block, and restore the real clock and logging afterwards."""
     logging.getLogger("pysyncobj").setLevel(logging.CRITICAL + 1)
     yield

@@ -24,7 +24,7 @@ LIMITS = TTLLimits(32 * DAY, 32 * DAY)
 MOUNT = Mount(uuid="u1", path="db/", type="fake", accessor="fake_1234")
 
 
-class Stretches:
+class CallsPerIteration:
     """Wraps a function; `counts` holds its number of calls in each iteration of the event loop."""
 
     def __init__(self, function):

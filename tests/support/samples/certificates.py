@@ -20,7 +20,7 @@ def subject(name, *units, organizations=()):
     return x509.Name([x509.NameAttribute(kind, value) for kind, value in pairs])
 
 
-def unknown(number, value, *, critical=False):
+def build_unknown_extension(number, value, *, critical=False):
     """Build an extension with an unknown OID. A string is encoded as a UTF8String."""
     raw = value if isinstance(value, bytes) else b"\x0c" + bytes([len(value)]) + value.encode()
     return x509.UnrecognizedExtension(x509.ObjectIdentifier(number), raw), critical
@@ -50,7 +50,7 @@ class Issued:
         return [self.der] if self.issuer is None or self.issuer.issuer is None else [self.der, *self.issuer.chain]
 
 
-class Authority(Issued):
+class SampleCA(Issued):
     """A root CA, or with `parent` an intermediate. Everything that it signs is valid at `now`, in Unix seconds."""
 
     def __init__(
@@ -97,7 +97,7 @@ class Authority(Issued):
             builder = builder.add_extension(extension, is_critical)
         return builder.sign((signer or self).key, hashes.SHA256()).public_bytes(Encoding.DER)
 
-    def answer(self, issued, status=ocsp.OCSPCertStatus.GOOD, *, signer=None, hours=24, age_hours=0):
+    def build_ocsp_response(self, issued, status=ocsp.OCSPCertStatus.GOOD, *, signer=None, hours=24, age_hours=0):
         """Build an OCSP response for a certificate of this CA. `signer` overrides the signer."""
         signed = signer or self
         begins = self.now - timedelta(hours=age_hours)
@@ -117,7 +117,7 @@ class Authority(Issued):
         return builder.sign(signed.key, hashes.SHA256()).public_bytes(Encoding.DER)
 
 
-def asks_at(url):
+def build_ocsp_extension(url):
     """Build the extension that names an OCSP responder."""
     place = x509.AccessDescription(AuthorityInformationAccessOID.OCSP, x509.UniformResourceIdentifier(url))
     return x509.AuthorityInformationAccess([place]), False

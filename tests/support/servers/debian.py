@@ -95,35 +95,35 @@ def without_root() -> dict[str, Any]:
 
 
 def _unpack(name: str, root: Path) -> None:
-    ends = time.monotonic() + SECONDS_MAX
+    deadline = time.monotonic() + SECONDS_MAX
     fresh = root.with_suffix(".new")
     shutil.rmtree(fresh, ignore_errors=True)
     fresh.mkdir()
     try:
-        _run(ends, fresh, "apt-get", "download", *_missing(ends, name, []))
+        _run(deadline, fresh, "apt-get", "download", *_list_missing_packages(deadline, name, []))
     except subprocess.CalledProcessError:  # the package lists are missing or outdated
-        own = _own_lists()
-        _run(ends, fresh, "apt-get", *own, "update")
-        _run(ends, fresh, "apt-get", *own, "download", *_missing(ends, name, own))
+        own = _build_apt_options()
+        _run(deadline, fresh, "apt-get", *own, "update")
+        _run(deadline, fresh, "apt-get", *own, "download", *_list_missing_packages(deadline, name, own))
     for archive in fresh.glob("*.deb"):
-        _run(ends, fresh, "dpkg", "-x", archive, fresh)
+        _run(deadline, fresh, "dpkg", "-x", archive, fresh)
         archive.unlink()
     fresh.rename(root)
 
 
-def _own_lists() -> list[str]:
+def _build_apt_options() -> list[str]:
     for folder in ("lists/partial", "archives/partial"):
         (CACHE / folder).mkdir(parents=True, exist_ok=True)
     return ["-o", f"Dir::State::Lists={CACHE}/lists", "-o", f"Dir::Cache={CACHE}"]
 
 
-def _missing(ends: float, name: str, options: list[str]) -> list[str]:
+def _list_missing_packages(deadline: float, name: str, options: list[str]) -> list[str]:
     """Resolve the package and those of its dependencies that are not installed."""
     packages = PROGRAMS[name][0].split()
-    plan = _run(ends, CACHE, "apt-get", *options, "--simulate", "--no-install-recommends", "install", *packages)
+    plan = _run(deadline, CACHE, "apt-get", *options, "--simulate", "--no-install-recommends", "install", *packages)
     return [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
 
 
-def _run(ends: float, folder: Path, *command: str | Path) -> str:
-    seconds = max(ends - time.monotonic(), 0.1)
+def _run(deadline: float, folder: Path, *command: str | Path) -> str:
+    seconds = max(deadline - time.monotonic(), 0.1)
     return subprocess.run(command, check=True, cwd=folder, timeout=seconds, capture_output=True, text=True).stdout

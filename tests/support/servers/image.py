@@ -49,7 +49,7 @@ def _make_base():
     shutil.rmtree(root)
 
 
-def _authorities():
+def _build_ca_options():
     """Support a machine whose package index uses a private CA."""
     if "PIP_CERT" not in os.environ:
         return []
@@ -63,7 +63,7 @@ def built_image():
     CACHE.mkdir(parents=True, exist_ok=True)
     if not buildah("images", "--quiet", "--filter", f"reference={BASE}"):
         _make_base()
-    words = ["--isolation=chroot", "--format=docker", "--pull-never", "--layers", *_authorities()]
+    words = ["--isolation=chroot", "--format=docker", "--pull-never", "--layers", *_build_ca_options()]
     buildah("build", *words, "--file", CONTAINERFILE, "--tag", "strongroom", PROJECT)
     about = json.loads(buildah("inspect", "--type", "image", "strongroom"))
     container = buildah("from", "--pull-never", "strongroom")

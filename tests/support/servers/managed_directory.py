@@ -27,7 +27,7 @@ class ManagedTree:
     def config(self) -> dict[str, Any]:
         """Return the configuration of a secrets engine, with TLS."""
         account = {"binddn": self.dn("vault"), "bindpass": MANAGER_PASSWORD}
-        return {"url": self.slapd.tls_url, "certificate": self.slapd.authority, "userdn": self.base, **account}
+        return {"url": self.slapd.tls_url, "certificate": self.slapd.ca_pem, "userdn": self.base, **account}
 
     @property
     def role(self) -> dict[str, str]:

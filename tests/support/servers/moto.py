@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, clean_environment, ended_within, free_port, stop
+from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, clean_environment, exits_within, free_port, stop
 
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
 
@@ -76,7 +76,7 @@ class Moto:
         arn = response.findtext(".//{*}Role/{*}Arn")
         return _keys(self.call("sts", "AssumeRole", RoleArn=arn, RoleSessionName=session))
 
-    def demand_signatures(self) -> None:
+    def require_signatures(self) -> None:
         """Enable AWS's authentication checks. From now on, an administrator signs this class's requests."""
         self.admin = self.make_administrator("admin")
         request = urllib.request.Request(f"{self.address}/moto-api/reset-auth", b"0", {"Content-Type": "text/plain"})
@@ -102,7 +102,7 @@ def _keys(answer: ET.Element) -> AWSKeys:
     )
 
 
-def proof(
+def sign_login_request(
     keys: AWSKeys,
     url: str = "https://sts.amazonaws.com/",
     body: bytes = b"Action=GetCallerIdentity&Version=2011-06-15",
@@ -144,7 +144,7 @@ def running_moto() -> Iterator[Moto]:
 
 def _wait(process: subprocess.Popen[bytes], address: str, log: Path) -> None:
     deadline = time.monotonic() + START_SECONDS_MAX
-    while time.monotonic() < deadline and not ended_within(process, POLL_SECONDS):
+    while time.monotonic() < deadline and not exits_within(process, POLL_SECONDS):
         try:
             with urllib.request.urlopen(f"{address}/moto-api/data.json", timeout=1):
                 return

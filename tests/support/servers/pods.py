@@ -24,18 +24,18 @@ DEVICES = {"null": 3, "zero": 5, "random": 8, "urandom": 9}
 UNVERIFIED = ssl._create_unverified_context()  # a kubelet does not verify certificates
 
 
-def do(*command):
+def run_checked(*command):
     subprocess.run(command, check=True)
 
 
 def make_network():
     """Create an isolated bridge for all pods."""
     Path("/run/netns").mkdir(exist_ok=True)
-    do("mount", "-t", "tmpfs", "tmpfs", "/run/netns")
-    do("ip", "link", "set", "lo", "up")
-    do("ip", "link", "add", BRIDGE, "type", "bridge")
-    do("ip", "addr", "add", f"{GATEWAY}/24", "dev", BRIDGE)
-    do("ip", "link", "set", BRIDGE, "up")
+    run_checked("mount", "-t", "tmpfs", "tmpfs", "/run/netns")
+    run_checked("ip", "link", "set", "lo", "up")
+    run_checked("ip", "link", "add", BRIDGE, "type", "bridge")
+    run_checked("ip", "addr", "add", f"{GATEWAY}/24", "dev", BRIDGE)
+    run_checked("ip", "link", "set", BRIDGE, "up")
 
 
 class Manifests:
@@ -95,21 +95,21 @@ class Pod:
         self._mount(image)
 
     def _connect(self, number):
-        do("ip", "netns", "add", self.name)
-        do("ip", "link", "add", f"pod{number}", "type", "veth", "peer", "name", "eth0", "netns", self.name)
-        do("ip", "link", "set", f"pod{number}", "master", BRIDGE, "up")
-        do("ip", "-n", self.name, "addr", "add", f"{self.address}/24", "dev", "eth0")
+        run_checked("ip", "netns", "add", self.name)
+        run_checked("ip", "link", "add", f"pod{number}", "type", "veth", "peer", "name", "eth0", "netns", self.name)
+        run_checked("ip", "link", "set", f"pod{number}", "master", BRIDGE, "up")
+        run_checked("ip", "-n", self.name, "addr", "add", f"{self.address}/24", "dev", "eth0")
         for device in ("lo", "eth0"):
-            do("ip", "-n", self.name, "link", "set", device, "up")
+            run_checked("ip", "-n", self.name, "link", "set", device, "up")
 
     def _mount(self, image):
         self.root.mkdir(parents=True)
-        do("mount", "--bind", image, self.root)
+        run_checked("mount", "--bind", image, self.root)
         mounts = {each["mountPath"].lstrip("/"): each["name"] for each in self.container["volumeMounts"]}
         mounts[ACCOUNT] = "account"
         for place in mounts:
             (self.root / place).mkdir(parents=True, exist_ok=True)
-        do("mount", "-o", "remount,bind,ro", self.root)
+        run_checked("mount", "-o", "remount,bind,ro", self.root)
         for place, volume in mounts.items():
             source = self.folder / volume
             source.mkdir(exist_ok=True)
@@ -118,7 +118,7 @@ class Pod:
                 (source / name).write_text(text)
             os.chown(source, 0, self.security["fsGroup"])
             source.chmod(0o2775)
-            do("mount", "--bind", source, self.root / place)
+            run_checked("mount", "--bind", source, self.root / place)
         names = self.folder / "hosts"
         domain = self.manifests.set["spec"]["serviceName"]
         others = [
@@ -128,8 +128,8 @@ class Pod:
         names.write_text(
             "\n".join(["127.0.0.1 localhost", "::1 localhost", f"{self.address} {self.name}", *others, ""])
         )
-        do("mount", "--bind", names, self.root / "etc/hosts")
-        do("mount", "-t", "tmpfs", "tmpfs", self.root / "dev")
+        run_checked("mount", "--bind", names, self.root / "etc/hosts")
+        run_checked("mount", "-t", "tmpfs", "tmpfs", self.root / "dev")
         for name, number in DEVICES.items():
             os.mknod(self.root / "dev" / name, stat.S_IFCHR, os.makedev(1, number))
             (self.root / "dev" / name).chmod(0o666)

@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 import trustme
 from support.servers.debian import package
-from support.servers.server import POLL_SECONDS, ended_within, stop
+from support.servers.server import POLL_SECONDS, exits_within, stop
 
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Search
@@ -55,13 +55,13 @@ class DomainController:
     """The domain `corp.test`, or `CORP`. Accounts are locked after `LOCKOUT_THRESHOLD` failed logins."""
 
     def __init__(self, home: Path, root: Path) -> None:
-        authority = trustme.CA()
-        issued = authority.issue_cert("127.0.0.1")
-        authority.cert_pem.write_to_path(home / "ca.pem")
+        ca = trustme.CA()
+        issued = ca.issue_cert("127.0.0.1")
+        ca.cert_pem.write_to_path(home / "ca.pem")
         issued.cert_chain_pems[0].write_to_path(home / "cert.pem")
         issued.private_key_pem.write_to_path(home / "key.pem")
         (home / "key.pem").chmod(0o600)
-        self.authority = authority.cert_pem.bytes().decode()
+        self.ca_pem = ca.cert_pem.bytes().decode()
         self._home = home
         self._root = root
         self._network = subprocess.Popen(["unshare", "--net", "cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -91,7 +91,7 @@ class DomainController:
             self._process = subprocess.Popen(command, cwd=self._home, env=environment, stdout=log, stderr=log)
             deadline = time.monotonic() + START_SECONDS_MAX
             while not _is_listening():
-                assert not ended_within(self._process, POLL_SECONDS), output.read_text()
+                assert not exits_within(self._process, POLL_SECONDS), output.read_text()
                 assert time.monotonic() < deadline, output.read_text()
 
     @contextmanager
@@ -110,7 +110,7 @@ class DomainController:
 
     @asynccontextmanager
     async def connect(self, name: str = ADMIN, password: str = PASSWORD) -> AsyncIterator[Connection]:
-        connection = await Connection.open("127.0.0.1", LDAPS_PORT, create_default_context(cadata=self.authority), 60)
+        connection = await Connection.open("127.0.0.1", LDAPS_PORT, create_default_context(cadata=self.ca_pem), 60)
         try:
             await connection.bind(name, password)
             yield connection
@@ -139,7 +139,7 @@ class Unit:
     @property
     def config(self) -> dict[str, Any]:
         """Return the configuration of an engine or auth method that binds as the domain administrator `vault`."""
-        server = {"url": "ldaps://127.0.0.1", "certificate": self.controller.authority, "schema": "ad"}
+        server = {"url": "ldaps://127.0.0.1", "certificate": self.controller.ca_pem, "schema": "ad"}
         users = {"userdn": self.base, "userattr": "sAMAccountName"}
         return {**server, **users, "binddn": self.dn("vault"), "bindpass": PASSWORD}
 

@@ -155,15 +155,15 @@ def _start(command: list[str], port: int, home: Path, environment: Mapping[str, 
     server = Server(f"http://127.0.0.1:{port}", ROOT_TOKEN, process, home)
     deadline = time.monotonic() + START_SECONDS_MAX
     while time.monotonic() < deadline:
-        if answers(server.address):
+        if is_responding(server.address):
             return server
-        if ended_within(process, POLL_SECONDS):
+        if exits_within(process, POLL_SECONDS):
             raise ServerDidNotStart(f"the server ended with status {process.returncode}:\n{server.log[-2000:]}")
     stop(process)
     raise ServerDidNotStart(f"no answer in {START_SECONDS_MAX:.0f} s:\n{server.log[-2000:]}")
 
 
-def answers(address: str) -> bool:
+def is_responding(address: str) -> bool:
     """Return whether a server responds to HTTP at the address, even if it is sealed or uninitialized."""
     try:
         with urllib.request.urlopen(f"{address}/v1/sys/health", timeout=1):
@@ -175,7 +175,7 @@ def answers(address: str) -> bool:
         return False
 
 
-def ended_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
+def exits_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
     try:
         process.wait(seconds)
     except subprocess.TimeoutExpired:
@@ -187,6 +187,6 @@ def stop(process: subprocess.Popen[bytes]) -> int:
     """Terminate the process, kill it after a timeout, and return its exit status."""
     if process.poll() is None:
         process.send_signal(signal.SIGTERM)
-        if not ended_within(process, STOP_SECONDS_MAX):
+        if not exits_within(process, STOP_SECONDS_MAX):
             process.kill()
     return process.wait(STOP_SECONDS_MAX)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trustme
 from support.servers.debian import package
-from support.servers.server import POLL_SECONDS, ended_within, free_port, stop
+from support.servers.server import POLL_SECONDS, exits_within, free_port, stop
 
 BASE = "dc=example,dc=org"
 ADMIN, ADMIN_PASSWORD = f"cn=admin,{BASE}", "adminpw"
@@ -63,7 +63,7 @@ class Directory:
 
     url: str
     tls_url: str
-    authority: str
+    ca_pem: str
     home: Path
 
 
@@ -97,9 +97,9 @@ def running_slapd() -> Iterator[Directory]:
     with tempfile.TemporaryDirectory(prefix="slapd-") as folder:
         home = Path(folder)
         (home / "db").mkdir()
-        authority = trustme.CA()
-        issued = authority.issue_cert("localhost", "127.0.0.1")
-        authority.cert_pem.write_to_path(home / "ca.pem")
+        ca = trustme.CA()
+        issued = ca.issue_cert("localhost", "127.0.0.1")
+        ca.cert_pem.write_to_path(home / "ca.pem")
         issued.cert_chain_pems[0].write_to_path(home / "server.pem")
         issued.private_key_pem.write_to_path(home / "server.key")
         (home / "tree.ldif").write_text(tree())
@@ -115,10 +115,10 @@ def running_slapd() -> Iterator[Directory]:
         try:
             deadline = time.monotonic() + START_SECONDS_MAX
             while not _listens(encrypted):
-                assert not ended_within(process, POLL_SECONDS), "slapd ended"
+                assert not exits_within(process, POLL_SECONDS), "slapd ended"
                 assert time.monotonic() < deadline, "slapd did not start"
             first, second = addresses.split()
-            yield Directory(first, second, authority.cert_pem.bytes().decode(), home)
+            yield Directory(first, second, ca.cert_pem.bytes().decode(), home)
         finally:
             stop(process)
 

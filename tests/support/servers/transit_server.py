@@ -18,10 +18,10 @@ from support.servers.server import (
 from support.servers.server import (
     POLL_SECONDS,
     START_SECONDS_MAX,
-    answers,
     clean_environment,
-    ended_within,
+    exits_within,
     free_port,
+    is_responding,
     stop,
 )
 
@@ -80,7 +80,7 @@ class TransitServer:
                 env=clean_environment(self.folder),
                 start_new_session=True,
             )
-        self._wait_for(lambda: answers(self.address))
+        self._wait_for(lambda: is_responding(self.address))
         if not self.token:
             init = self.request("PUT", "sys/init", {"recovery_shares": 1, "recovery_threshold": 1})
             self.token = init["root_token"]
@@ -129,7 +129,7 @@ class TransitServer:
         while time.monotonic() < deadline:
             if is_so():
                 return
-            if self.process is not None and ended_within(self.process, POLL_SECONDS):
+            if self.process is not None and exits_within(self.process, POLL_SECONDS):
                 break
         raise AssertionError((self.folder / "server.log").read_text()[-2000:])
 

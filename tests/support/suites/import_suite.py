@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.harness.polling import wait_for
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.server import BINARY, clean_environment, running_dev
 
 from strongroom_client.errors import APIError, ClientError
@@ -156,7 +156,7 @@ def fill_auth(source):
     source.post("auth/approle/role/web", token_policies=["b", "a"], secret_id_ttl="1h", token_bound_cidrs=["127.0.0.1"])
     source.post("auth/token/roles/old", period="1h", allowed_policies="a")
     source.post("auth/token/roles/new", token_period="2h", token_num_uses=3, renewable=False)
-    ca = Authority("Import CA")
+    ca = SampleCA("Import CA")
     source.post("auth/cert/certs/web", certificate=ca.pem, token_policies="a", allowed_common_names="web")
     source.post("auth/jwt/config", jwt_validation_pubkeys=[read_public_key(ca)], bound_issuer="me")
     claims = {"bound_audiences": ["x"], "user_claim": "sub", "bound_claims": {"team": ["a", "b"]}}

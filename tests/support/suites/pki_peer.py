@@ -31,7 +31,7 @@ ADDRESSES = ["10.0.0.1", "10.1.2.3", "192.168.1.1", "::1", "2001:db8::1", "no ad
 MOMENTS = ["2020-01-01T00:00:00Z", "2200-01-01T00:00:00Z", "soon"]
 
 
-def some(random, choices, most=2):
+def pick_some(random, choices, most=2):
     return random.sample(choices, random.randint(0, min(most, len(choices))))
 
 
@@ -55,12 +55,12 @@ def random_role(random):
     role = {name: random.random() < (0.15 if name == "allow_any_name" else 0.4) for name in flags}
     role |= {name: random.random() < 0.8 for name in usual}
     role |= {
-        "allowed_domains": some(random, DOMAINS, 3),
-        "allowed_uri_sans": some(random, ["spiffe://x/*", "*", "https://a.example.com/"], 1),
-        "allowed_other_sans": random.choice([[], ["*"], some(random, ALLOWED_OTHERS)]),
-        "allowed_ip_sans_cidr": some(random, ["10.0.0.0/8", "::/0", "192.168.1.1/32"], 1),
-        "allowed_serial_numbers": some(random, ["7*", "123", "*"], 1),
-        "allowed_user_ids": some(random, ["ann", "b*", "*"], 1),
+        "allowed_domains": pick_some(random, DOMAINS, 3),
+        "allowed_uri_sans": pick_some(random, ["spiffe://x/*", "*", "https://a.example.com/"], 1),
+        "allowed_other_sans": random.choice([[], ["*"], pick_some(random, ALLOWED_OTHERS)]),
+        "allowed_ip_sans_cidr": pick_some(random, ["10.0.0.0/8", "::/0", "192.168.1.1/32"], 1),
+        "allowed_serial_numbers": pick_some(random, ["7*", "123", "*"], 1),
+        "allowed_user_ids": pick_some(random, ["ann", "b*", "*"], 1),
         "cn_validations": random.choice([["email", "hostname"], ["email"], ["hostname"], ["disabled"]]),
         "key_type": random.choice(["ec", "ec", "any"]),
         "no_store": True,
@@ -75,7 +75,7 @@ def random_role(random):
 def random_request(random, common_names, alt_names):
     request = {
         "common_name": random.choice(common_names),
-        "alt_names": ",".join(some(random, alt_names, 2)),
+        "alt_names": ",".join(pick_some(random, alt_names, 2)),
         "key_type": "ec",
     }
     for name, choices in (
@@ -85,7 +85,7 @@ def random_request(random, common_names, alt_names):
         ("user_ids", ["Ann", "bob", "carl"]),
     ):
         if random.random() < 0.15:
-            request[name] = some(random, choices)
+            request[name] = pick_some(random, choices)
     for name, choices in (
         ("serial_number", ["77", "123", "5"]),
         ("ttl", ["30m", "3h", "9000h"]),

@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Field
@@ -19,7 +19,7 @@ from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import KeyInvalid
 
-_AUTHORITY = Authority()
+_AUTHORITY = SampleCA()
 _CRL = ssl.DER_cert_to_PEM_cert(_AUTHORITY.revoke(_AUTHORITY.issue())).replace("CERTIFICATE", "X509 CRL")
 _JWT = {
     "config": {"jwt_validation_pubkeys": [_AUTHORITY.pem.strip()], "bound_issuer": "https://ci"},
@@ -183,7 +183,7 @@ async def _check_named(mounted, path, example):
     def at(name):
         return f"{folder}/{name}"
 
-    async def is_there(name):
+    async def is_readable(name):
         try:
             return await mounted.request("read", at(name)) is not None
         except BadRequest:
@@ -196,7 +196,7 @@ async def _check_named(mounted, path, example):
         return (await mounted.body("list", folder, page)).get("keys", [])
 
     built_in = await names()
-    assert not await is_there(second)
+    assert not await is_readable(second)
     await mounted.request("delete", at(second))
     assert await names() == built_in, "nothing comes of deleting what is not there"
 
@@ -214,16 +214,16 @@ async def _check_named(mounted, path, example):
     assert await names(after=everything[-1]) == []
 
     is_case_insensitive = path.all_fields[field].fold is not Field.fold
-    assert await is_there(first.upper()) is (is_case_insensitive or first.upper() == first)
+    assert await is_readable(first.upper()) is (is_case_insensitive or first.upper() == first)
     for name in ("..", ".", "a/", " ", "a\0"):
         try:
-            assert not await is_there(name)
+            assert not await is_readable(name)
         except (UnsupportedPath, KeyInvalid) as refused:
             with pytest.raises(type(refused)):
                 await mounted.request("update", at(name), example)
 
     await mounted.request("delete", at(first.upper() if is_case_insensitive else first))
-    assert not await is_there(first)
+    assert not await is_readable(first)
     assert await names() == [name for name in everything if name != first]
 
 

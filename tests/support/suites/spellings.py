@@ -24,7 +24,7 @@ CAPABILITIES = (["deny"], ["deny"], ["read", "list"], ["update"], list(NEEDS.val
 
 
 @dataclass(frozen=True)
-class Thing:
+class NamedRoute:
     """A mount's path that contains a name. `before` and `after` are the text around the name."""
 
     named: NamedPath
@@ -33,11 +33,11 @@ class Thing:
     is_rest: bool
 
     @property
-    def is_place(self):
+    def allows_slash(self):
         return self.named.spelling.has_slash
 
 
-def things(core):
+def list_named_routes(core):
     """List every path whose declaration gives its name several spellings."""
     named_paths = []
     for mount in core.components.mounts.all().values():
@@ -45,59 +45,59 @@ def things(core):
             if not named.path.unauthenticated:
                 marks = dict.fromkeys(named.path.captures, "x") | {named.field: "<name>"}
                 before, after = (mount.path + named.build_path(marks)).split("<name>")
-                named_paths.append(Thing(named, before, after, f"{{{named.field}}}" not in named.path.pattern))
+                named_paths.append(NamedRoute(named, before, after, f"{{{named.field}}}" not in named.path.pattern))
     return named_paths
 
 
-def in_letters(chance, text):
+def randomize_case(rng, text):
     """Return the text with different letter case."""
-    return "".join(chance.choice((character.lower(), character.upper())) for character in text)
+    return "".join(rng.choice((character.lower(), character.upper())) for character in text)
 
 
-def spelled(chance, thing, name, operation):
+def spell_target(rng, named_route, name, operation):
     """Spell a target as some client might."""
-    if thing.is_place:
-        name += "/" if operation in {Operation.READ, Operation.DELETE} and chance.random() < 0.5 else ""
+    if named_route.allows_slash:
+        name += "/" if operation in {Operation.READ, Operation.DELETE} and rng.random() < 0.5 else ""
     else:
-        name = in_letters(chance, name)
-    path = "/v1/" + thing.before + name + thing.after
-    path = "".join(f"%{ord(c):02x}" if c.isalnum() and chance.random() < 0.1 else quote(c, safe="/") for c in path)
+        name = randomize_case(rng, name)
+    path = "/v1/" + named_route.before + name + named_route.after
+    path = "".join(f"%{ord(c):02x}" if c.isalnum() and rng.random() < 0.1 else quote(c, safe="/") for c in path)
     return path + "/" if operation is Operation.LIST else path
 
 
-def rules(chance, thing, name):
+def generate_rules(rng, named_route, name):
     """Generate patterns that match the object or nearly do, with capabilities."""
-    for _ in range(chance.randint(1, 5)):
-        written = chance.choice(
-            (name, name if thing.is_place else in_letters(chance, name), chance.choice(NAMES), TEMPLATE)
+    for _ in range(rng.randint(1, 5)):
+        written = rng.choice(
+            (name, name if named_route.allows_slash else randomize_case(rng, name), rng.choice(NAMES), TEMPLATE)
         )
-        parts = (thing.before + written + thing.after).split("/")
-        if chance.random() < 0.3:
-            parts[chance.randrange(len(parts))] = "+"
+        parts = (named_route.before + written + named_route.after).split("/")
+        if rng.random() < 0.3:
+            parts[rng.randrange(len(parts))] = "+"
         pattern = "/".join(parts)
-        end = chance.random()
+        end = rng.random()
         if end < 0.2:
             pattern += "/"
         elif end < 0.4 and not pattern.endswith("+"):
-            pattern += chance.choice(("*", "/*"))
+            pattern += rng.choice(("*", "/*"))
         elif end < 0.6 and TEMPLATE not in pattern:
-            pattern = pattern[: chance.randint(1, len(pattern))].rstrip("+") + "*"
-        yield pattern, chance.choice(CAPABILITIES)
+            pattern = pattern[: rng.randint(1, len(pattern))].rstrip("+") + "*"
+        yield pattern, rng.choice(CAPABILITIES)
 
 
-def oracle(thing, written, value, path, operation):
+def oracle(named_route, written, value, path, operation):
     """Evaluate the rules slowly: normalize all spellings, then apply each rule."""
-    first = thing.before.count("/")
-    last = None if thing.is_rest else first + 1
+    first = named_route.before.count("/")
+    last = None if named_route.is_rest else first + 1
 
     def one(text):
         parts = text.split("/")
         if len(parts) <= first:
             return text
-        if not thing.is_place:
+        if not named_route.allows_slash:
             parts[first:last] = [part.lower() for part in parts[first:last]]
         text = "/".join(parts)
-        return text + "/" if thing.is_place and not text.endswith(("/", "*")) else text
+        return text + "/" if named_route.allows_slash and not text.endswith(("/", "*")) else text
 
     normalized_path, table = one(path), []
     for pattern, names in written:
@@ -120,13 +120,13 @@ def oracle(thing, written, value, path, operation):
     return oracle_capabilities(table, normalized_path, is_list=operation is Operation.LIST)
 
 
-class World:
+class SpellingChecker:
     """Wraps a core to query only its authorization decisions."""
 
     def __init__(self, core):
-        self.core, self.things = core, things(core)
+        self.core, self.named_routes = core, list_named_routes(core)
 
-    def may(self, acl, operation, target):
+    def is_allowed(self, acl, operation, target):
         path, _ = split_target(target)
         request = Request(operation, path.removeprefix("/v1/"), auth=TokenEntry(key="k"))
         route = self.core.components.router.find(request.path)
@@ -142,35 +142,35 @@ class World:
 
     def check_all(self, seeds):
         """Check one random pair for each seed."""
-        assert len(self.things) > 40
+        assert len(self.named_routes) > 40
         for seed in seeds:
             self.check(seed)
 
     def check(self, seed):
         """Check one random pair of policies and requests."""
-        chance = random.Random(seed)
-        thing, name = chance.choice(self.things), chance.choice(NAMES)
-        if thing.is_rest and chance.random() < 0.2:
+        rng = random.Random(seed)
+        named_route, name = rng.choice(self.named_routes), rng.choice(NAMES)
+        if named_route.is_rest and rng.random() < 0.2:
             name += "/b"
-        operation = chance.choice([op for op in NEEDS if op in thing.named.path.handlers])
-        written = list(rules(chance, thing, name))
-        value = chance.choice((name, in_letters(chance, name), "", "a/b")) if "/" not in name else ""
+        operation = rng.choice([op for op in NEEDS if op in named_route.named.path.handlers])
+        written = list(generate_rules(rng, named_route, name))
+        value = rng.choice((name, randomize_case(rng, name), "", "a/b")) if "/" not in name else ""
         text = "".join(
             f'path "{pattern}" {{ capabilities = [{", ".join(f"{chr(34)}{one}{chr(34)}" for one in names)}] }}\n'
             for pattern, names in written
         )
         caller = IdentityContext("e", "ann", metadata={"m": value})
         acl = compile_policies([parse_policy("p", text)], identity=caller)
-        path = thing.before + name + thing.after + ("/" if operation is Operation.LIST else "")
-        names = oracle(thing, written, value, path, operation)
-        expected = NEEDS[operation] in names and ("sudo" in names or not thing.named.path.sudo)
-        for target in (spelled(chance, thing, name, operation) for _ in range(2)):
-            got = self.may(acl, operation, target)
+        path = named_route.before + name + named_route.after + ("/" if operation is Operation.LIST else "")
+        names = oracle(named_route, written, value, path, operation)
+        expected = NEEDS[operation] in names and ("sudo" in names or not named_route.named.path.sudo)
+        for target in (spell_target(rng, named_route, name, operation) for _ in range(2)):
+            got = self.is_allowed(acl, operation, target)
             assert got == expected, f"seed {seed}: {operation} {target} with m={value!r} and\n{text}"
 
 
 @asynccontextmanager
-async def running_world():
+async def running_checker():
     """Run a node with a mount of every auth method."""
     async with running_node() as node:
         for method in (

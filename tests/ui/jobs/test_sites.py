@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 from support.harness.clients.browser import API, is_full_run
 from support.harness.clients.ui_user import User
-from support.harness.clusters.cluster import Cluster, Unanswered
+from support.harness.clusters.cluster import Cluster, NoResponse
 from support.harness.clusters.sites import DR, running_sites
 
 WRITE_INTERVAL_SECONDS = 0.1
@@ -33,7 +33,7 @@ def writing_to_both(sites):
         while not stop.wait(WRITE_INTERVAL_SECONDS):
             for site in (sites.east, sites.west):
                 path = f"kv/key-{len(acknowledged)}"
-                with suppress(Unanswered):
+                with suppress(NoResponse):
                     if sites.call(site, path, {"path": path}).status == 204:
                         acknowledged.append((site, path))
 

@@ -27,29 +27,29 @@ def create_sink(collector, **options):
 
 async def test_records_are_sent_in_batches_with_the_configured_headers(collector, monkeypatch):
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 10)
-    collector.answer("POST", "logs", status=204)
+    collector.add_response("POST", "logs", status=204)
     sink = create_sink(collector, headers=json.dumps({"Authorization": ["Bearer x"]}), prefix="-")
     await asyncio.to_thread(sink.write, [b"1234", b"5678", b"9" * 99])
-    assert [request.body for request in collector.asked] == [b"-1234\n-5678\n", b"-" + b"9" * 99 + b"\n"]
-    assert collector.asked[0].headers["Authorization"] == "Bearer x"
+    assert [request.body for request in collector.requests] == [b"-1234\n-5678\n", b"-" + b"9" * 99 + b"\n"]
+    assert collector.requests[0].headers["Authorization"] == "Bearer x"
 
 
 async def test_accepted_batch_is_not_sent_again(collector, monkeypatch):
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 1)
     for status in (200, 500, 200):
-        collector.answer("POST", "logs", status=status)
+        collector.add_response("POST", "logs", status=status)
     sink = create_sink(collector)
     with pytest.raises(SinkFailed, match="status 500"):
         await asyncio.to_thread(sink.write, [b"1", b"2"])
     await asyncio.to_thread(sink.write, [b"1", b"2", b"3"])
-    assert [request.body for request in collector.asked] == [b"1\n", b"2\n", b"2\n", b"3\n"]
+    assert [request.body for request in collector.requests] == [b"1\n", b"2\n", b"2\n", b"3\n"]
 
 
 @pytest.mark.parametrize(
     ("status", "is_accepted"), [(200, True), (400, True), (307, False), (401, False), (404, False), (500, False)]
 )
 async def test_collector_is_probed_when_the_device_opens(collector, status, is_accepted):
-    collector.answer("POST", "logs", status=status)
+    collector.add_response("POST", "logs", status=status)
     with nullcontext() if is_accepted else pytest.raises(SinkFailed):
         await asyncio.to_thread(create_sink(collector).open)
 

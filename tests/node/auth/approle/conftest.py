@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.auth.approle import ENGINE
 
@@ -26,5 +26,5 @@ class Roles(Mounted):
 async def roles():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Roles(store, ENGINE, a_mount("approle", is_auth=True), clock)
+    yield Roles(store, ENGINE, build_mount("approle", is_auth=True), clock)
     await store.close()

@@ -98,15 +98,15 @@ async def test_destroying_the_secret_id_invalidates_a_pending_mfa_login(roles, f
     await roles.role()
     data = await roles.body("update", "role/web/secret-id", {"num_uses": uses})
     login = await roles.login("web", data["secret_id"])
-    before = roles.standing(login)
+    before = roles.record_indexes(login)
     await roles.request("update", f"role/WEB/{field.replace('_', '-')}/destroy", {field: data[field]})
-    assert roles.standing(login) != before
+    assert roles.record_indexes(login) != before
 
 
 async def test_pending_mfa_login_survives_the_last_use_of_its_secret_id(roles):
     await roles.role()
     secret_id = await roles.secret_id(num_uses=2)
     login = await roles.login("web", secret_id)
-    before = roles.standing(login)
+    before = roles.record_indexes(login)
     await roles.login("web", secret_id)
-    assert roles.standing(login) == before
+    assert roles.record_indexes(login) == before

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 from support.servers.moto import running_moto
 
 from strongroom_node.auth.aws import ENGINE
@@ -11,7 +11,7 @@ from strongroom_node.auth.aws import ENGINE
 @pytest.fixture(scope="package")
 def aws():
     with running_moto() as moto:
-        moto.demand_signatures()
+        moto.require_signatures()
         yield moto
 
 
@@ -27,7 +27,7 @@ async def bare():
     """Mount the auth method without a configuration."""
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Mounted(store, ENGINE, a_mount("aws", is_auth=True), clock)
+    yield Mounted(store, ENGINE, build_mount("aws", is_auth=True), clock)
     await store.close()
 
 

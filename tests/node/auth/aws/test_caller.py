@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.servers.moto import ANYBODY, encoded, proof
+from support.servers.moto import ANYBODY, encoded, sign_login_request
 
 from strongroom_node.auth.aws.caller import STS, parse_signed_request
 from strongroom_node.auth.aws.engine import ClientConfig
@@ -18,14 +18,14 @@ def decode_headers(signed):
 
 
 def test_forwarded_request_equals_the_signed_request():
-    signed = proof(ANYBODY, **{ID: "vault.test"})
+    signed = sign_login_request(ANYBODY, **{ID: "vault.test"})
     sent = parse_signed_request(signed, ClientConfig(iam_server_id_header_value="vault.test"))
     assert (sent.url, sent.body) == (STS, b"Action=GetCallerIdentity&Version=2011-06-15")
     assert sent.headers == {name.lower(): value for name, value in decode_headers(signed).items()}
 
 
 def test_headers_are_accepted_as_map_lists_or_json():
-    signed = proof(ANYBODY)
+    signed = sign_login_request(ANYBODY)
     plain = decode_headers(signed)
     first = parse_signed_request(signed, ClientConfig())
     for form in (plain, {name: [value] for name, value in plain.items()}, json.dumps(plain)):
@@ -33,7 +33,7 @@ def test_headers_are_accepted_as_map_lists_or_json():
 
 
 def test_unsigned_headers_are_not_forwarded():
-    signed = proof(ANYBODY)
+    signed = sign_login_request(ANYBODY)
     unsigned = {
         "Accept": "application/json",
         "X-Forwarded-For": "127.0.0.1",
@@ -66,7 +66,7 @@ def expect_rejection(signed, client=None, **changes):
     ],
 )
 def test_only_get_caller_identity_is_forwarded(body):
-    assert "only the GetCallerIdentity" in expect_rejection(proof(ANYBODY, body=body))
+    assert "only the GetCallerIdentity" in expect_rejection(sign_login_request(ANYBODY, body=body))
 
 
 @pytest.mark.parametrize(
@@ -88,43 +88,43 @@ def test_only_get_caller_identity_is_forwarded(body):
 )
 def test_url_other_than_sts_is_rejected(url):
     changed = {"iam_request_url": encoded(url.encode())}
-    assert "iam_request_url" in expect_rejection(proof(ANYBODY), **changed)
+    assert "iam_request_url" in expect_rejection(sign_login_request(ANYBODY), **changed)
 
 
 def test_host_header_other_than_sts_is_rejected():
-    signed = proof(ANYBODY)
+    signed = sign_login_request(ANYBODY)
     headers = {**decode_headers(signed), "Host": "attacker.test"}
     assert "iam_request_url" in expect_rejection(signed, iam_request_headers=headers)
-    assert "iam_request_url" in expect_rejection(proof(ANYBODY, url="https://attacker.test/"))
+    assert "iam_request_url" in expect_rejection(sign_login_request(ANYBODY, url="https://attacker.test/"))
 
 
 def test_sts_endpoint_is_chosen_by_the_mount_config():
-    signed = proof(ANYBODY, url="https://sts.eu-west-1.amazonaws.com/", region="eu-west-1")
+    signed = sign_login_request(ANYBODY, url="https://sts.eu-west-1.amazonaws.com/", region="eu-west-1")
     assert parse_signed_request(signed, ClientConfig()).url == STS
     assert parse_signed_request(signed, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
     assert parse_signed_request(
-        proof(ANYBODY, url="https://proxy.test/"), ClientConfig(sts_endpoint="https://proxy.test")
+        sign_login_request(ANYBODY, url="https://proxy.test/"), ClientConfig(sts_endpoint="https://proxy.test")
     )
     follows = ClientConfig(use_sts_region_from_client=True)
     assert parse_signed_request(signed, follows).url == "https://sts.eu-west-1.amazonaws.com"
-    china = proof(ANYBODY, url="https://sts.cn-north-1.amazonaws.com.cn/", region="cn-north-1")
+    china = sign_login_request(ANYBODY, url="https://sts.cn-north-1.amazonaws.com.cn/", region="cn-north-1")
     assert parse_signed_request(china, follows).url == "https://sts.cn-north-1.amazonaws.com.cn"
-    sovereign = proof(ANYBODY, url="https://sts.eusc-de-east-1.amazonaws.eu/", region="eusc-de-east-1")
+    sovereign = sign_login_request(ANYBODY, url="https://sts.eusc-de-east-1.amazonaws.eu/", region="eusc-de-east-1")
     assert parse_signed_request(sovereign, follows).url == "https://sts.eusc-de-east-1.amazonaws.eu"
     assert parse_signed_request(sovereign, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
     for region in ("s3", "x/../y", "eu-west-1.attacker.test#", "us-east"):
-        assert "Authorization" in expect_rejection(proof(ANYBODY, region=region), follows)
+        assert "Authorization" in expect_rejection(sign_login_request(ANYBODY, region=region), follows)
 
 
 def test_server_id_header_must_be_signed_and_match():
     client = ClientConfig(iam_server_id_header_value="prod.test")
-    assert "missing header" in expect_rejection(proof(ANYBODY), client)
-    assert "another server" in expect_rejection(proof(ANYBODY, **{ID: "dev.test"}), client)
-    signed = proof(ANYBODY)
+    assert "missing header" in expect_rejection(sign_login_request(ANYBODY), client)
+    assert "another server" in expect_rejection(sign_login_request(ANYBODY, **{ID: "dev.test"}), client)
+    signed = sign_login_request(ANYBODY)
     assert "wasn't signed" in expect_rejection(
         signed, client, iam_request_headers={**decode_headers(signed), ID: "prod.test"}
     )
-    headers = decode_headers(proof(ANYBODY, **{ID: "dev.test"}))
+    headers = decode_headers(sign_login_request(ANYBODY, **{ID: "dev.test"}))
     for smuggled in (
         {**headers, ID.lower(): "prod.test"},
         {**headers, ID: ["dev.test", "prod.test"]},
@@ -134,23 +134,23 @@ def test_server_id_header_must_be_signed_and_match():
 
 
 def test_unlisted_signed_header_is_rejected():
-    signed = proof(ANYBODY, Accept="application/json")
+    signed = sign_login_request(ANYBODY, Accept="application/json")
     assert "invalid request header: accept" in expect_rejection(signed)
     assert (
         parse_signed_request(signed, ClientConfig(allowed_sts_header_values=("Accept",))).headers["accept"]
         == "application/json"
     )
-    signed = proof(ANYBODY, **{"Content-Type": "application/x-amz-json-1.1"})
+    signed = sign_login_request(ANYBODY, **{"Content-Type": "application/x-amz-json-1.1"})
     assert "Content-Type" in expect_rejection(signed)
 
 
 @pytest.mark.parametrize("headers", ["", "{", "[]", "e30", {}, [], 5, {"a": 5}, "[" * 5000, "{" * 5000, "ä"])
 def test_malformed_headers_are_rejected(headers):
-    expect_rejection(proof(ANYBODY), iam_request_headers=headers)
+    expect_rejection(sign_login_request(ANYBODY), iam_request_headers=headers)
 
 
 def test_wrong_method_body_encoding_or_authorization_is_rejected():
-    signed = proof(ANYBODY)
+    signed = sign_login_request(ANYBODY)
     assert "POST" in expect_rejection(signed, iam_http_request_method="GET")
     assert "base64" in expect_rejection(signed, iam_request_body="%%%")
     valid = decode_headers(signed)["Authorization"]
@@ -168,7 +168,7 @@ def test_wrong_method_body_encoding_or_authorization_is_rejected():
 
 def test_header_count_and_size_are_limited():
     """The caller is unauthenticated, and no other limit applies to base64 content."""
-    signed = proof(ANYBODY)
+    signed = sign_login_request(ANYBODY)
     lists = encoded(b'{"a":[' + b"[]," * 200_000 + b"[]]}")
     assert "characters" in expect_rejection(signed, iam_request_headers=lists)
     assert "more than 100 headers" in expect_rejection(

@@ -1,7 +1,7 @@
 """Logins with the `iam` auth type."""
 
 import pytest
-from support.servers.moto import ANYBODY, proof
+from support.servers.moto import ANYBODY, sign_login_request
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.auth.aws import ENGINE
@@ -17,7 +17,7 @@ ACCOUNT = "arn:aws:iam::123456789012"
 
 
 async def login(mount, keys, role="r", **overrides):
-    return (await mount.request("update", "login", {"role": role, **proof(keys, **overrides)})).login
+    return (await mount.request("update", "login", {"role": role, **sign_login_request(keys, **overrides)})).login
 
 
 async def write_role(mount, name="r", **fields):
@@ -87,7 +87,7 @@ async def test_login_fails_if_sts_rejects_the_request_or_a_field_is_missing(moun
         with pytest.raises(PermissionDenied, match=message):
             await login(mount, keys)
     for name in ("method", "url", "body", "headers"):
-        signed = proof(dora)
+        signed = sign_login_request(dora)
         del signed[next(field for field in signed if name in field)]
         with pytest.raises(BadRequest, match="authentication values"):
             await mount.request("update", "login", {"role": "r", **signed})
@@ -109,7 +109,7 @@ async def test_alias_and_metadata_follow_the_identity_config(mount, aws):
 async def test_token_bound_cidrs_restrict_the_login(mount, aws):
     await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*", token_bound_cidrs="10.0.0.0/8")
     with pytest.raises(PermissionDenied):
-        await mount.request("update", "login", {"role": "r", **proof(aws.admin)}, address="192.0.2.1")
+        await mount.request("update", "login", {"role": "r", **sign_login_request(aws.admin)}, address="192.0.2.1")
 
 
 async def test_inferred_ec2_instance_must_match_the_bindings(mount, aws, instance):

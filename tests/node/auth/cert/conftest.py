@@ -2,8 +2,8 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
-from support.samples.certificates import Authority
+from support.harness.mounted import Mounted, build_mount, open_memory
+from support.samples.certificates import SampleCA
 
 from strongroom_node.auth.cert import ENGINE
 
@@ -11,8 +11,8 @@ from strongroom_node.auth.cert import ENGINE
 class CertMount(Mounted):
     """A cert mount with helpers that write roles and log in."""
 
-    async def role(self, name, authority, **fields):
-        await self.request("update", f"certs/{name}", {"certificate": authority.pem, **fields})
+    async def role(self, name, ca, **fields):
+        await self.request("update", f"certs/{name}", {"certificate": ca.pem, **fields})
 
     async def login(self, issued, name="", address="127.0.0.1"):
         data = {"name": name} if name else {}
@@ -21,13 +21,13 @@ class CertMount(Mounted):
 
 
 @pytest.fixture(scope="session")
-def authority():
-    return Authority()
+def ca():
+    return SampleCA()
 
 
 @pytest.fixture
 async def cert():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield CertMount(store, ENGINE, a_mount("cert", is_auth=True), clock)
+    yield CertMount(store, ENGINE, build_mount("cert", is_auth=True), clock)
     await store.close()

@@ -2,7 +2,7 @@
 
 import pytest
 from cryptography import x509
-from support.samples.certificates import unknown
+from support.samples.certificates import build_unknown_extension
 
 from strongroom_node.auth.cert.constraints import decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.records import Role
@@ -15,9 +15,9 @@ NAMES = [
 
 
 @pytest.fixture(scope="module")
-def leaf(authority):
-    extensions = [unknown("1.2.3.4", "blue team"), unknown("1.2.3.5", b"\x02\x01\x07")]
-    return authority.issue(
+def leaf(ca):
+    extensions = [build_unknown_extension("1.2.3.4", "blue team"), build_unknown_extension("1.2.3.5", b"\x02\x01\x07")]
+    return ca.issue(
         "ann", units=("eng", "ops"), organizations=("Shop",), names=NAMES, extensions=extensions
     ).certificate
 
@@ -60,8 +60,8 @@ def test_extensions_are_decoded_as_text(leaf):
 
 
 @pytest.mark.parametrize("value", [b"", b"\x0c", b"\x0c\x05ab", b"\x0c\x02ab!", b"\x0c\x01\xff", b"\x13\x01\xff"])
-def test_malformed_extension_string_decodes_as_empty(authority, value):
-    leaf = authority.issue(extensions=[unknown("1.2.3.4", value)]).certificate
+def test_malformed_extension_string_decodes_as_empty(ca, value):
+    leaf = ca.issue(extensions=[build_unknown_extension("1.2.3.4", value)]).certificate
     assert decode_extensions(leaf)["1.2.3.4"] == ""
     assert satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:",)), leaf)
     assert not satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:a*",)), leaf)
@@ -77,8 +77,8 @@ def test_malformed_extension_string_decodes_as_empty(authority, value):
         "allowed_organizations",
     ],
 )
-def test_certificate_without_a_constrained_name_matches_not_even_a_wildcard(authority, field):
-    assert not satisfies_constraints(Role(certificate="", **{field: ("*",)}), authority.issue("ann").certificate)
+def test_certificate_without_a_constrained_name_matches_not_even_a_wildcard(ca, field):
+    assert not satisfies_constraints(Role(certificate="", **{field: ("*",)}), ca.issue("ann").certificate)
 
 
 def test_matching_names_and_matching_extensions_are_both_required(leaf):

@@ -2,7 +2,7 @@
 
 import pytest
 from cryptography import x509
-from support.samples.certificates import Authority, unknown
+from support.samples.certificates import SampleCA, build_unknown_extension
 
 from strongroom_node.auth.cert import ENGINE
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -12,16 +12,16 @@ from strongroom_node.sdk.token import TokenEntry
 NO_ROLE = "no chain matching all constraints"
 
 
-async def test_login_returns_the_certificate_metadata_and_role_settings(cert, authority):
+async def test_login_returns_the_certificate_metadata_and_role_settings(cert, ca):
     fields = {"token_policies": "dev", "token_ttl": "1h", "allowed_metadata_extensions": "1.2.3.4,1.2.3.9"}
-    await cert.role("web", authority, display_name="w", **fields)
-    ann = authority.issue("ann", extensions=[unknown("1.2.3.4", "blue")])
+    await cert.role("web", ca, display_name="w", **fields)
+    ann = ca.issue("ann", extensions=[build_unknown_extension("1.2.3.4", "blue")])
     result = await cert.login(ann)
     assert result.records == ("cert/web", "revoked")
     key = x509.SubjectKeyIdentifier.from_public_key
     assert result.metadata == {
         "1-2-3-4": "blue",
-        "authority_key_id": key(authority.key.public_key()).digest.hex(":"),
+        "authority_key_id": key(ca.key.public_key()).digest.hex(":"),
         "cert_name": "web",
         "common_name": "ann",
         "serial_number": str(ann.certificate.serial_number),
@@ -33,10 +33,10 @@ async def test_login_returns_the_certificate_metadata_and_role_settings(cert, au
     assert (await cert.login(ann)).alias_metadata["common_name"] == "ann"
 
 
-async def test_login_selects_the_role_with_the_nearest_trusted_certificate(cert, authority):
-    intermediate = Authority("Middle", authority)
+async def test_login_selects_the_role_with_the_nearest_trusted_certificate(cert, ca):
+    intermediate = SampleCA("Middle", ca)
     ann = intermediate.issue("ann")
-    await cert.role("a-all", authority)
+    await cert.role("a-all", ca)
     await cert.role("b-bob", intermediate, allowed_common_names="bob")
     assert (await cert.login(ann)).metadata["cert_name"] == "a-all"
     await cert.role("c-near", intermediate)
@@ -48,32 +48,32 @@ async def test_login_selects_the_role_with_the_nearest_trusted_certificate(cert,
         await cert.login(ann, name="b-bob")
 
 
-async def test_untrusted_expired_or_malformed_certificate_is_rejected(cert, authority):
-    untrusted = Authority("Stranger").issue()
+async def test_untrusted_expired_or_malformed_certificate_is_rejected(cert, ca):
+    untrusted = SampleCA("Stranger").issue()
     with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied$"):
-        await cert.login(authority.issue())
-    await cert.role("web", authority, token_bound_cidrs="10.0.0.0/8")
-    for issued, name in ((untrusted, ""), (authority.issue(), "no-such-role"), (authority.issue(), "../config")):
+        await cert.login(ca.issue())
+    await cert.role("web", ca, token_bound_cidrs="10.0.0.0/8")
+    for issued, name in ((untrusted, ""), (ca.issue(), "no-such-role"), (ca.issue(), "../config")):
         with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied$"):
             await cert.login(issued, name)
     with pytest.raises(BadRequest, match=r"failed to verify client's certificate: .*expired"):
-        await cert.login(authority.issue(days=-1))
+        await cert.login(ca.issue(days=-1))
     with pytest.raises(BadRequest, match="no client certificate found"):
         await cert.request("update", "login")
     for malformed in (
         b"nonsense",
-        authority.issue().der[:-1],
-        authority.issue(names=[x509.DNSName("a")] * 2).der + b"x",
+        ca.issue().der[:-1],
+        ca.issue(names=[x509.DNSName("a")] * 2).der + b"x",
     ):
         with pytest.raises(BadRequest, match="cannot be parsed"):
             await cert.request("update", "login", certificates=[malformed])
     with pytest.raises(PermissionDenied):
-        await cert.login(authority.issue())
-    assert await cert.login(authority.issue(), address="10.1.1.1")
+        await cert.login(ca.issue())
+    assert await cert.login(ca.issue(), address="10.1.1.1")
 
 
-async def test_login_fails_if_the_role_is_deleted_during_verification(cert, authority, monkeypatch):
-    await cert.role("web", authority)
+async def test_login_fails_if_the_role_is_deleted_during_verification(cert, ca, monkeypatch):
+    await cert.role("web", ca)
     run = cert.system.run_blocking
 
     async def run_then_delete_role(work, *args):
@@ -83,7 +83,7 @@ async def test_login_fails_if_the_role_is_deleted_during_verification(cert, auth
 
     monkeypatch.setattr(cert.system, "run_blocking", run_then_delete_role)
     with pytest.raises(BadRequest, match=NO_ROLE):
-        await cert.login(authority.issue())
+        await cert.login(ca.issue())
 
 
 async def renew(cert, login, issued=None, policies=("default", "dev")):
@@ -93,16 +93,16 @@ async def renew(cert, login, issued=None, policies=("default", "dev")):
     return (await ENGINE.renew_login(cert.engine, request)).login
 
 
-async def test_renewal_requires_the_same_key_and_an_unchanged_role(cert, authority):
-    await cert.role("web", authority, token_policies="dev", token_period="5m")
-    ann = authority.issue("ann")
+async def test_renewal_requires_the_same_key_and_an_unchanged_role(cert, ca):
+    await cert.role("web", ca, token_policies="dev", token_period="5m")
+    ann = ca.issue("ann")
     result = await cert.login(ann)
     assert (await renew(cert, result, ann)).token.period == 300
-    assert await renew(cert, result, authority.issue("ann", key=ann.key)), "a new certificate for the same key"
+    assert await renew(cert, result, ca.issue("ann", key=ann.key)), "a new certificate for the same key"
     for issued, message in (
         (None, "no client certificate"),
-        (authority.issue("ann"), "not matching"),
-        (authority.issue("ann", key=ann.key, days=-1), "expired"),
+        (ca.issue("ann"), "not matching"),
+        (ca.issue("ann", key=ann.key, days=-1), "expired"),
     ):
         with pytest.raises(BadRequest, match=message):
             await renew(cert, result, issued)
@@ -115,25 +115,25 @@ async def test_renewal_requires_the_same_key_and_an_unchanged_role(cert, authori
         await renew(cert, result, ann)
 
 
-async def test_login_fails_if_the_role_is_narrowed_during_verification(cert, authority, monkeypatch):
-    await cert.role("web", authority)
+async def test_login_fails_if_the_role_is_narrowed_during_verification(cert, ca, monkeypatch):
+    await cert.role("web", ca)
     run_blocking = cert.system.run_blocking
 
     async def narrow_role(*arguments):
         monkeypatch.undo()
-        await cert.role("web", authority, allowed_common_names="bob")
+        await cert.role("web", ca, allowed_common_names="bob")
         return await run_blocking(*arguments)
 
     monkeypatch.setattr(cert.system, "run_blocking", narrow_role)
     with pytest.raises(BadRequest, match=NO_ROLE):
-        await cert.login(authority.issue("ann"))
+        await cert.login(ca.issue("ann"))
 
 
-async def test_renewal_must_satisfy_the_role_of_the_login_and_no_other(cert, authority):
-    await cert.role("web", authority, token_policies="dev")
-    ann = authority.issue("ann")
+async def test_renewal_must_satisfy_the_role_of_the_login_and_no_other(cert, ca):
+    await cert.role("web", ca, token_policies="dev")
+    ann = ca.issue("ann")
     login = await cert.login(ann)
-    await cert.role("web", authority, token_policies="dev", allowed_common_names="bob")
-    await cert.role("other", authority)
+    await cert.role("web", ca, token_policies="dev", allowed_common_names="bob")
+    await cert.role("other", ca)
     with pytest.raises(BadRequest, match=NO_ROLE):
         await renew(cert, login, ann)

@@ -5,7 +5,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.fakes.vault import running_fake
-from support.samples.certificates import Authority, asks_at
+from support.samples.certificates import SampleCA, build_ocsp_extension
 
 from strongroom_node.sdk.errors import BadRequest
 
@@ -20,16 +20,16 @@ def server():
 
 
 @pytest.fixture
-def can_log_in(cert, authority, server):
+def can_log_in(cert, ca, server):
     """Return a function that reports whether a login succeeds while servers `a`, `b`, ... send these responses."""
 
     async def can_log_in(ann, *responses, ocsp_fail_open=False, **fields):
-        server.answers.clear()
+        server.responses.clear()
         for name, response in zip("abcdefg", responses, strict=False):
-            server.answer("POST", name, response)
+            server.add_response("POST", name, response)
         servers = [f"{server.address}/v1/{name}" for name, _ in zip("abcdefg", responses, strict=False)]
         fields = {"ocsp_enabled": True, "ocsp_servers_override": servers, "ocsp_fail_open": ocsp_fail_open, **fields}
-        await cert.role("web", authority, **fields)
+        await cert.role("web", ca, **fields)
         try:
             return bool(await cert.login(ann))
         except BadRequest:
@@ -38,61 +38,61 @@ def can_log_in(cert, authority, server):
     return can_log_in
 
 
-async def test_login_succeeds_only_with_ocsp_status_good(authority, can_log_in, server):
-    assert await can_log_in(authority.issue(), None) is False
+async def test_login_succeeds_only_with_ocsp_status_good(ca, can_log_in, server):
+    assert await can_log_in(ca.issue(), None) is False
     for status, expected in ((GOOD, True), (REVOKED, False), (UNKNOWN, False)):
-        ann = authority.issue()
-        assert await can_log_in(ann, authority.answer(ann, status)) is expected
-    assert server.asked[-1].headers["Content-Type"] == "application/ocsp-request"
+        ann = ca.issue()
+        assert await can_log_in(ann, ca.build_ocsp_response(ann, status)) is expected
+    assert server.requests[-1].headers["Content-Type"] == "application/ocsp-request"
 
 
 @pytest.mark.integration
-async def test_invalid_ocsp_response_fails_the_login_unless_fail_open(authority, can_log_in):
-    ann, bob = authority.issue("ann"), authority.issue("bob")
-    other = Authority("Root")
+async def test_invalid_ocsp_response_fails_the_login_unless_fail_open(ca, can_log_in):
+    ann, bob = ca.issue("ann"), ca.issue("bob")
+    other = SampleCA("Root")
     for response in (
         b"nonsense",
         ocsp.OCSPResponseBuilder.build_unsuccessful(ocsp.OCSPResponseStatus.TRY_LATER).public_bytes(Encoding.DER),
-        authority.answer(bob),
-        authority.answer(ann, signer=other),
-        authority.answer(ann, signer=authority.issue("no responder")),
-        authority.answer(ann, signer=other.issue("responder", usages=RESPONDER)),
-        authority.answer(ann, signer=authority.issue("responder", usages=RESPONDER, days=-1)),
-        authority.answer(ann, hours=1, age_hours=2),
-        authority.answer(ann, age_hours=-1),
+        ca.build_ocsp_response(bob),
+        ca.build_ocsp_response(ann, signer=other),
+        ca.build_ocsp_response(ann, signer=ca.issue("no responder")),
+        ca.build_ocsp_response(ann, signer=other.issue("responder", usages=RESPONDER)),
+        ca.build_ocsp_response(ann, signer=ca.issue("responder", usages=RESPONDER, days=-1)),
+        ca.build_ocsp_response(ann, hours=1, age_hours=2),
+        ca.build_ocsp_response(ann, age_hours=-1),
     ):
         assert await can_log_in(ann, response) is False
         assert await can_log_in(ann, response, ocsp_fail_open=True) is True
 
 
-async def test_delegated_or_configured_responder_is_trusted(authority, can_log_in):
-    ann, bob = authority.issue("ann"), authority.issue("bob")
-    assert await can_log_in(ann, authority.answer(ann, signer=authority.issue("responder", usages=RESPONDER)))
-    responder = Authority("Responder")
-    assert await can_log_in(bob, authority.answer(bob, signer=responder)) is False
-    assert await can_log_in(bob, authority.answer(bob, signer=responder), ocsp_ca_certificates=responder.pem)
+async def test_delegated_or_configured_responder_is_trusted(ca, can_log_in):
+    ann, bob = ca.issue("ann"), ca.issue("bob")
+    assert await can_log_in(ann, ca.build_ocsp_response(ann, signer=ca.issue("responder", usages=RESPONDER)))
+    responder = SampleCA("Responder")
+    assert await can_log_in(bob, ca.build_ocsp_response(bob, signer=responder)) is False
+    assert await can_log_in(bob, ca.build_ocsp_response(bob, signer=responder), ocsp_ca_certificates=responder.pem)
 
 
-async def test_cached_response_is_not_shared_with_a_role_that_distrusts_its_signer(authority, cert, server):
-    url, responder = f"{server.address}/v1/ocsp", Authority("Responder")
-    ann = authority.issue(extensions=[asks_at(url)])
+async def test_cached_response_is_not_shared_with_a_role_that_distrusts_its_signer(ca, cert, server):
+    url, responder = f"{server.address}/v1/ocsp", SampleCA("Responder")
+    ann = ca.issue(extensions=[build_ocsp_extension(url)])
     for _ in range(2):
-        server.answer("POST", "ocsp", authority.answer(ann, signer=responder))
-    await cert.role("lax", authority, ocsp_enabled=True, ocsp_ca_certificates=responder.pem)
-    await cert.role("strict", authority, ocsp_enabled=True)
+        server.add_response("POST", "ocsp", ca.build_ocsp_response(ann, signer=responder))
+    await cert.role("lax", ca, ocsp_enabled=True, ocsp_ca_certificates=responder.pem)
+    await cert.role("strict", ca, ocsp_enabled=True)
     assert await cert.login(ann, "lax")
     with pytest.raises(BadRequest):
         await cert.login(ann, "strict")
 
 
-async def test_ocsp_servers_are_tried_in_order_or_must_all_agree(authority, can_log_in, server):
+async def test_ocsp_servers_are_tried_in_order_or_must_all_agree(ca, can_log_in, server):
     def issue():
-        ann = authority.issue()
-        return ann, authority.answer(ann), authority.answer(ann, REVOKED)
+        ann = ca.issue()
+        return ann, ca.build_ocsp_response(ann), ca.build_ocsp_response(ann, REVOKED)
 
     ann, good, revoked = issue()
     assert await can_log_in(ann, b"", good, revoked) is True
-    assert [request.path for request in server.asked] == ["a", "b"]
+    assert [request.path for request in server.requests] == ["a", "b"]
     ann, good, revoked = issue()
     assert await can_log_in(ann, good, revoked, ocsp_query_all_servers=True) is False
     ann, good, revoked = issue()
@@ -101,41 +101,41 @@ async def test_ocsp_servers_are_tried_in_order_or_must_all_agree(authority, can_
     assert await can_log_in(ann, b"", b"", b"", b"", good) is False, "at most four servers are queried"
 
 
-async def test_ocsp_response_is_cached_for_an_hour(authority, cert, server):
+async def test_ocsp_response_is_cached_for_an_hour(ca, cert, server):
     url = f"{server.address}/v1/ocsp"
-    ann = authority.issue(extensions=[asks_at(url)])
-    await cert.role("web", authority, ocsp_enabled=True)
-    server.answer("POST", "ocsp", authority.answer(ann))
-    server.answer("POST", "ocsp", authority.answer(ann, REVOKED))
+    ann = ca.issue(extensions=[build_ocsp_extension(url)])
+    await cert.role("web", ca, ocsp_enabled=True)
+    server.add_response("POST", "ocsp", ca.build_ocsp_response(ann))
+    server.add_response("POST", "ocsp", ca.build_ocsp_response(ann, REVOKED))
     assert await cert.login(ann)
     assert await cert.login(ann)
-    assert len(server.asked) == 1
+    assert len(server.requests) == 1
     cert.clock.advance(3600)
     with pytest.raises(BadRequest):
         await cert.login(ann)
     await cert.request("update", "config", {"ocsp_cache_size": 1})
     for _ in range(2):
-        other = authority.issue(extensions=[asks_at(url)])
-        server.answers.clear()
-        server.answer("POST", "ocsp", authority.answer(other))
+        other = ca.issue(extensions=[build_ocsp_extension(url)])
+        server.responses.clear()
+        server.add_response("POST", "ocsp", ca.build_ocsp_response(other))
         assert await cert.login(other)
     assert len(cert.engine.ocsp_cache._statuses) == 1
 
 
-async def test_a_good_response_must_be_recent_enough(authority, can_log_in):
-    ann = authority.issue()
-    old = authority.answer(ann, age_hours=2)
+async def test_a_good_response_must_be_recent_enough(ca, can_log_in):
+    ann = ca.issue()
+    old = ca.build_ocsp_response(ann, age_hours=2)
     assert await can_log_in(ann, old, ocsp_this_update_max_age="3h")
     assert not await can_log_in(ann, old, ocsp_this_update_max_age="1h")
-    revoked = authority.answer(ann, REVOKED, age_hours=2)
+    revoked = ca.build_ocsp_response(ann, REVOKED, age_hours=2)
     assert not await can_log_in(ann, revoked, ocsp_this_update_max_age="1h", ocsp_fail_open=True)
 
 
 @pytest.mark.parametrize("retries", [0, 2])
-async def test_a_server_error_is_retried(cert, authority, server, retries):
-    server.answer("POST", "a", b"", status=503)
+async def test_a_server_error_is_retried(cert, ca, server, retries):
+    server.add_response("POST", "a", b"", status=503)
     servers = [f"{server.address}/v1/a"]
-    await cert.role("web", authority, ocsp_enabled=True, ocsp_servers_override=servers, ocsp_max_retries=retries)
+    await cert.role("web", ca, ocsp_enabled=True, ocsp_servers_override=servers, ocsp_max_retries=retries)
     with pytest.raises(BadRequest):
-        await cert.login(authority.issue())
-    assert len(server.asked) == 1 + retries
+        await cert.login(ca.issue())
+    assert len(server.requests) == 1 + retries

@@ -6,28 +6,28 @@ from support.samples.certificates import SERVER
 from strongroom_node.sdk.errors import BadRequest
 
 
-async def test_role_can_be_created_updated_listed_and_deleted(cert, authority):
-    await cert.role("Web", authority, policies="a", allowed_common_names="*.example.com")
+async def test_role_can_be_created_updated_listed_and_deleted(cert, ca):
+    await cert.role("Web", ca, policies="a", allowed_common_names="*.example.com")
     data = await cert.body("read", "certs/wEB")
     assert (data["display_name"], data["token_policies"], data["policies"]) == ("web", ["a"], ["a"])
     assert (data["allowed_common_names"], data["allowed_names"]) == (["*.example.com"], None)
     await cert.request("update", "certs/web", {"token_ttl": "1h", "allowed_common_names": "", "display_name": "w"})
     data = await cert.body("read", "certs/web")
     assert (data["token_ttl"], data["allowed_common_names"], data["display_name"]) == (3600, None, "w")
-    assert data["certificate"] == authority.pem
+    assert data["certificate"] == ca.pem
     assert await cert.body("list", "certs") == {"keys": ["web"]}
     await cert.request("delete", "certs/web")
     assert await cert.request("read", "certs/web") is None
 
 
-async def test_invalid_role_is_rejected(cert, authority):
+async def test_invalid_role_is_rejected(cert, ca):
     for fields, message in (
         ({}, "failed to parse certificate"),
-        ({"certificate": authority.pem.replace("M", "N", 1)}, "failed to parse certificate"),
-        ({"certificate": authority.pem * 65}, "more than 64"),
-        ({"certificate": authority.issue(usages=(SERVER,)).pem}, "nonCA certificates should have TLS client"),
-        ({"certificate": authority.pem, "ocsp_ca_certificates": "x"}, "ocsp_ca_certificates"),
-        ({"certificate": authority.pem, "token_type": "x"}, "token_type"),
+        ({"certificate": ca.pem.replace("M", "N", 1)}, "failed to parse certificate"),
+        ({"certificate": ca.pem * 65}, "more than 64"),
+        ({"certificate": ca.issue(usages=(SERVER,)).pem}, "nonCA certificates should have TLS client"),
+        ({"certificate": ca.pem, "ocsp_ca_certificates": "x"}, "ocsp_ca_certificates"),
+        ({"certificate": ca.pem, "token_type": "x"}, "token_type"),
     ):
         with pytest.raises(BadRequest, match=message):
             await cert.request("update", "certs/web", fields)

@@ -1,8 +1,8 @@
 """CRLs without an issuer and tokens without a key hash, which a takeover from Vault leaves."""
 
 import pytest
-from support.fakes.vault import Answer, running_fake
-from support.samples.certificates import DAY, Authority
+from support.fakes.vault import FakeResponse, running_fake
+from support.samples.certificates import DAY, SampleCA
 
 from strongroom_node.auth.cert import ENGINE, revocation
 from strongroom_node.auth.cert.login import KEY_IDS
@@ -12,27 +12,27 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 
-async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one_of_its_ca(cert, authority):
-    other_ca = Authority("Other")
-    await cert.role("web", authority)
+async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one_of_its_ca(cert, ca):
+    other_ca = SampleCA("Other")
+    await cert.role("web", ca)
     await cert.role("other", other_ca)
-    old, new = authority.issue(), authority.issue()
+    old, new = ca.issue(), ca.issue()
     with running_fake() as server:
         serials = frozenset({encode_serial(old.certificate.serial_number)})
         crl = StoredCRL(
-            issuer=b"", serials=serials, url=f"{server.address}/crl", next_update=(authority.now + 2 * DAY).timestamp()
+            issuer=b"", serials=serials, url=f"{server.address}/crl", next_update=(ca.now + 2 * DAY).timestamp()
         )
         with cert.engine.view.transaction() as tx:
             CRLS.put(tx, "carried", None, crl)
         await tx.commit()
         for served, revoked, allowed in (
-            (authority.revoke(days=1), [old], [new]),
+            (ca.revoke(days=1), [old], [new]),
             (other_ca.revoke(days=3), [old], [new]),
-            (Authority("Unknown").revoke(new, days=3), [old, new], []),
-            (authority.revoke(new, days=1), [old, new], []),
-            (authority.revoke(new, days=3), [new], [old]),
+            (SampleCA("Unknown").revoke(new, days=3), [old, new], []),
+            (ca.revoke(new, days=1), [old, new], []),
+            (ca.revoke(new, days=3), [new], [old]),
         ):
-            server.answers["GET", "/crl"] = [Answer(200, served, {})]
+            server.responses["GET", "/crl"] = [FakeResponse(200, served, {})]
             cert.engine.crl_refresh_times.clear()
             await revocation.refresh_crls(cert.engine)
             for client in revoked:
@@ -42,10 +42,10 @@ async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one_of
                 assert await cert.login(client)
 
 
-async def test_token_with_key_ids_renews_only_for_the_same_key_ca_and_name(cert, authority):
-    other_ca = Authority("Other")
-    await cert.request("update", "certs/web", {"certificate": authority.pem + other_ca.pem})
-    client = authority.issue("ann")
+async def test_token_with_key_ids_renews_only_for_the_same_key_ca_and_name(cert, ca):
+    other_ca = SampleCA("Other")
+    await cert.request("update", "certs/web", {"certificate": ca.pem + other_ca.pem})
+    client = ca.issue("ann")
     metadata = (await cert.login(client)).metadata
 
     async def renew(issued):
@@ -54,11 +54,11 @@ async def test_token_with_key_ids_renews_only_for_the_same_key_ca_and_name(cert,
         request = Request(Operation.RENEW, "", auth=token, secret_data=internal, client_certificate=issued.der)
         return await ENGINE.renew_login(cert.engine, request)
 
-    assert await renew(authority.issue("ann", key=client.key))
+    assert await renew(ca.issue("ann", key=client.key))
     for other in (
-        authority.issue("ann"),
+        ca.issue("ann"),
         other_ca.issue("ann", key=client.key),
-        authority.issue("bob", key=client.key),
+        ca.issue("bob", key=client.key),
     ):
         with pytest.raises(BadRequest, match="not matching client identity"):
             await renew(other)

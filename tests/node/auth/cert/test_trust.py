@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from support.samples.certificates import SERVER, Authority, unknown
+from support.samples.certificates import SERVER, SampleCA, build_unknown_extension
 
 from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors
 
@@ -13,99 +13,97 @@ ANY_USAGE = x509.ObjectIdentifier("2.5.29.37.0")
 
 
 def verify_chain(issued, *trusted, sent=None):
-    now = trusted[0].now if isinstance(trusted[0], Authority) else issued.issuer.now
+    now = trusted[0].now if isinstance(trusted[0], SampleCA) else issued.issuer.now
     others = [x509.load_der_x509_certificate(item) for item in (issued.chain[1:] if sent is None else sent)]
     authorities = TrustAnchors(tuple(item.certificate for item in trusted))
     return authorities.verify_chain(issued.certificate, tuple(others), now)
 
 
-def test_chain_is_built_to_the_nearest_trust_anchor(authority):
-    intermediate = Authority("Middle", authority)
-    subordinate = Authority("Below", intermediate)
-    assert len(verify_chain(authority.issue(), authority)) == 2
-    assert len(verify_chain(subordinate.issue(), authority)) == 4
+def test_chain_is_built_to_the_nearest_trust_anchor(ca):
+    intermediate = SampleCA("Middle", ca)
+    subordinate = SampleCA("Below", intermediate)
+    assert len(verify_chain(ca.issue(), ca)) == 2
+    assert len(verify_chain(subordinate.issue(), ca)) == 4
     assert len(verify_chain(subordinate.issue(), intermediate)) == 3
-    assert len(verify_chain(subordinate.issue(), authority, intermediate)) == 3
+    assert len(verify_chain(subordinate.issue(), ca, intermediate)) == 3
     with pytest.raises(CertificateUntrusted, match=r"^$"):
-        verify_chain(subordinate.issue(), authority, sent=[])
+        verify_chain(subordinate.issue(), ca, sent=[])
 
 
-def test_leaf_without_sans_usages_or_common_name_is_accepted(authority):
-    assert verify_chain(authority.issue("only a common name", usages=()), authority)
-    assert verify_chain(authority.issue("", names=[x509.DNSName("a.example")]), authority)
-    assert verify_chain(authority.issue(usages=(ANY_USAGE,)), authority)
-    assert verify_chain(authority.issue(key=ed25519.Ed25519PrivateKey.generate()), authority)
+def test_leaf_without_sans_usages_or_common_name_is_accepted(ca):
+    assert verify_chain(ca.issue("only a common name", usages=()), ca)
+    assert verify_chain(ca.issue("", names=[x509.DNSName("a.example")]), ca)
+    assert verify_chain(ca.issue(usages=(ANY_USAGE,)), ca)
+    assert verify_chain(ca.issue(key=ed25519.Ed25519PrivateKey.generate()), ca)
 
 
-def test_ca_with_noncritical_basic_constraints_is_accepted(authority):
+def test_ca_with_noncritical_basic_constraints_is_accepted(ca):
     """OpenSSL's sample configuration has `basicConstraints = CA:true`, which is not critical."""
     policies = x509.CertificatePolicies([x509.PolicyInformation(x509.ObjectIdentifier("1.2.3.4"), None)]), True
-    root = Authority("Plain root", is_critical=False, extensions=[policies])
-    intermediate = Authority("Plain middle", root, is_critical=False)
+    root = SampleCA("Plain root", is_critical=False, extensions=[policies])
+    intermediate = SampleCA("Plain middle", root, is_critical=False)
     assert len(verify_chain(intermediate.issue(extensions=[policies]), root)) == 3
-    short = Authority("Short", authority, is_critical=False, path_length=0)
+    short = SampleCA("Short", ca, is_critical=False, path_length=0)
     with pytest.raises(CertificateUntrusted, match="path length"):
-        verify_chain(Authority("Below", short).issue(), authority)
+        verify_chain(SampleCA("Below", short).issue(), ca)
 
 
-def test_invalid_leaf_is_rejected_with_its_reason(authority):
+def test_invalid_leaf_is_rejected_with_its_reason(ca):
     invalid = {
-        "expired": authority.issue(days=-1),
-        "usage": authority.issue(usages=(SERVER,)),
-        "critical": authority.issue(extensions=[unknown("1.2.3.4", "x", critical=True)]),
-        "signature": Authority().issue(),  # another CA with the same name
+        "expired": ca.issue(days=-1),
+        "usage": ca.issue(usages=(SERVER,)),
+        "critical": ca.issue(extensions=[build_unknown_extension("1.2.3.4", "x", critical=True)]),
+        "signature": SampleCA().issue(),  # another CA with the same name
     }
     for reason, issued in invalid.items():
         with pytest.raises(CertificateUntrusted, match=reason):
-            verify_chain(issued, authority)
-    not_yet_valid = authority.issue()
+            verify_chain(issued, ca)
+    not_yet_valid = ca.issue()
     with pytest.raises(CertificateUntrusted, match="not yet valid"):
-        TrustAnchors((authority.certificate,)).verify_chain(
-            not_yet_valid.certificate, (), authority.now - timedelta(days=2)
-        )
+        TrustAnchors((ca.certificate,)).verify_chain(not_yet_valid.certificate, (), ca.now - timedelta(days=2))
 
 
-def test_client_certificate_cannot_act_as_a_ca(authority):
-    client = authority.issue("client")
-    forged = Authority("client", key=client.key)  # signs with the client's key and subject
+def test_client_certificate_cannot_act_as_a_ca(ca):
+    client = ca.issue("client")
+    forged = SampleCA("client", key=client.key)  # signs with the client's key and subject
     with pytest.raises(CertificateUntrusted, match="basicConstraints"):
-        verify_chain(forged.issue("admin"), authority, sent=[client.der])
+        verify_chain(forged.issue("admin"), ca, sent=[client.der])
     with pytest.raises(CertificateUntrusted, match="basicConstraints"):
         verify_chain(forged.issue("admin"), client, sent=[])
 
 
-def test_name_constraints_of_an_intermediate_are_enforced(authority):
+def test_name_constraints_of_an_intermediate_are_enforced(ca):
     bound = x509.NameConstraints([x509.DNSName("team.example")], None), True
-    narrow = Authority("Narrow", authority, extensions=[bound])
-    assert verify_chain(narrow.issue(names=[x509.DNSName("a.team.example")]), authority)
+    narrow = SampleCA("Narrow", ca, extensions=[bound])
+    assert verify_chain(narrow.issue(names=[x509.DNSName("a.team.example")]), ca)
     with pytest.raises(CertificateUntrusted, match="name constraints"):
-        verify_chain(narrow.issue(names=[x509.DNSName("a.other.example")]), authority)
+        verify_chain(narrow.issue(names=[x509.DNSName("a.other.example")]), ca)
 
 
-def test_pinned_leaf_is_trusted_only_exactly_and_until_it_expires(authority):
-    pinned, renewed = authority.issue("ann"), authority.issue("ann")
+def test_pinned_leaf_is_trusted_only_exactly_and_until_it_expires(ca):
+    pinned, renewed = ca.issue("ann"), ca.issue("ann")
     assert verify_chain(pinned, pinned) == (pinned.certificate,)
     with pytest.raises(CertificateUntrusted):
         verify_chain(renewed, pinned)
-    own = Authority("self-signed, as openssl req -x509 makes them")
+    own = SampleCA("self-signed, as openssl req -x509 makes them")
     assert verify_chain(own, own) == (own.certificate,)
-    old = authority.issue(days=-1)
+    old = ca.issue(days=-1)
     with pytest.raises(CertificateUntrusted, match="expired"):
         verify_chain(old, old)
 
 
-def test_cycle_of_cross_signed_cas_hits_the_depth_limit(authority):
+def test_cycle_of_cross_signed_cas_hits_the_depth_limit(ca):
     """Without the limit, every permutation would be a candidate chain."""
     key = ec.generate_private_key(ec.SECP256R1())
-    cycle = [Authority("Circle", key=key) for _ in range(12)]
-    lure = Authority("Lure", Authority("Root"))  # names a trusted issuer, so that the search starts
+    cycle = [SampleCA("Circle", key=key) for _ in range(12)]
+    lure = SampleCA("Lure", SampleCA("Root"))  # names a trusted issuer, so that the search starts
     with pytest.raises(CertificateUntrusted, match="depth"):
-        verify_chain(cycle[0].issue(), authority, sent=[item.der for item in (*cycle, lure)])
+        verify_chain(cycle[0].issue(), ca, sent=[item.der for item in (*cycle, lure)])
 
 
-def test_cross_signed_intermediate_with_the_trusted_issuer_is_chosen(authority):
+def test_cross_signed_intermediate_with_the_trusted_issuer_is_chosen(ca):
     """The intermediate is signed by an old and a new root, and the client sends both certificates."""
     key = ec.generate_private_key(ec.SECP256R1())
-    old, new = Authority("Team", Authority("Old"), key=key), Authority("Team", authority, key=key)
+    old, new = SampleCA("Team", SampleCA("Old"), key=key), SampleCA("Team", ca, key=key)
     for sent in ([old.der, new.der], [new.der, old.der]):
-        assert len(verify_chain(new.issue(), authority, sent=sent)) == 3
+        assert len(verify_chain(new.issue(), ca, sent=sent)) == 3

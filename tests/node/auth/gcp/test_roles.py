@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.auth.gcp import ENGINE
 from strongroom_node.sdk.errors import BadRequest
@@ -14,7 +14,7 @@ GCE = {"type": "gce", "bound_projects": "p"}
 @pytest.fixture
 async def mount():
     store = await open_memory(clock := FakeClock())
-    yield Mounted(store, ENGINE, a_mount("gcp", is_auth=True), clock)
+    yield Mounted(store, ENGINE, build_mount("gcp", is_auth=True), clock)
     await store.close()
 
 

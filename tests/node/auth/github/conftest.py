@@ -3,7 +3,7 @@
 import pytest
 from support.fakes.github import running_github
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.auth.github import ENGINE
 
@@ -18,7 +18,7 @@ def github():
 async def mount(github):
     clock = FakeClock()
     store = await open_memory(clock)
-    mounted = Mounted(store, ENGINE, a_mount("github", is_auth=True), clock)
+    mounted = Mounted(store, ENGINE, build_mount("github", is_auth=True), clock)
     await mounted.request("update", "config", {"organization": "acme", "base_url": github.address})
     yield mounted
     await store.close()

@@ -9,10 +9,10 @@ from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 async def test_organization_id_is_looked_up_once_per_organization(mount, github):
     data = await mount.body("read", "config")
     assert (data["organization_id"], data["base_url"]) == (7, f"{github.address}/")
-    assert github.asked[0].path == "/orgs/acme"
-    assert "Authorization" not in github.asked[0].headers
+    assert github.requests[0].path == "/orgs/acme"
+    assert "Authorization" not in github.requests[0].headers
     await mount.request("update", "config", {"ttl": "1m", "organization": "ACME"})
-    assert len(github.asked) == 1
+    assert len(github.requests) == 1
     await mount.request("update", "config", {"organization": "other"})
     data = await mount.body("read", "config")
     assert (data["organization_id"], data["ttl"], data["token_ttl"]) == (8, 60, 60)

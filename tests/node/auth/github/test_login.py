@@ -1,7 +1,7 @@
 """Logins with the GitHub tokens of members and non-members."""
 
 import pytest
-from support.fakes.vault import Answer, running_fake
+from support.fakes.vault import FakeResponse, running_fake
 
 from strongroom_node.auth.github import ENGINE
 from strongroom_node.auth.github import login as login_module
@@ -66,7 +66,7 @@ async def test_teams_are_paginated_without_following_link_headers(mount, github)
         github.lead_away = other_server.address
         token = github.token("ann", ["acme"], {"acme": [f"t{number}" for number in range(250)]})
         assert len((await login(mount, token)).login.groups) == 250
-        assert not other_server.asked
+        assert not other_server.requests
 
 
 async def test_non_member_and_unknown_token_are_denied(mount, github):
@@ -74,7 +74,7 @@ async def test_non_member_and_unknown_token_are_denied(mount, github):
         await login(mount, github.token("eve", ["other"], {"other": ["dev"]}))
     with pytest.raises(PermissionDenied, match="rejected the token"):
         await login(mount, "ghp_unknown")
-    assert github.asked[-1].path == "/user", "an invalid token costs one request"
+    assert github.requests[-1].path == "/user", "an invalid token costs one request"
 
 
 async def test_organization_is_identified_by_its_id(mount, github):
@@ -104,10 +104,10 @@ async def test_invalid_github_username_is_denied(mount, github, name):
 
 @pytest.mark.parametrize("token", ["", "a\r\nX-Admin: 1", "a b", "ä", "x" * 600])
 async def test_malformed_token_is_rejected_without_calling_github(mount, github, token):
-    request_count = len(github.asked)
+    request_count = len(github.requests)
     with pytest.raises(BadRequest):
         await login(mount, token)
-    assert len(github.asked) == request_count
+    assert len(github.requests) == request_count
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ async def test_malformed_token_is_rejected_without_calling_github(mount, github,
     ],
 )
 async def test_github_failures_map_to_distinct_errors(mount, github, status, headers, kind):
-    github.refusal = Answer(status, b"[" * 5000, headers)
+    github.refusal = FakeResponse(status, b"[" * 5000, headers)
     with pytest.raises(kind):
         await login(mount, github.token("ann", ["acme"]))
 
@@ -132,7 +132,7 @@ async def test_secondary_rate_limit_is_detected_from_the_message(mount, github):
     body = b'{"message": "You have exceeded a secondary rate limit. Please wait a few minutes."}'
     token = github.token("ann", ["acme"])
     renewal = Request(Operation.RENEW, "auth/token/renew-self", auth=TokenEntry(key="h"), secret_data={"token": token})
-    github.refusal = Answer(403, body, {})
+    github.refusal = FakeResponse(403, body, {})
     with pytest.raises(Unavailable, match="rate limit"):
         await login(mount, token)
     with pytest.raises(Unavailable, match="rate limit"):
@@ -141,10 +141,10 @@ async def test_secondary_rate_limit_is_detected_from_the_message(mount, github):
 
 async def test_token_bound_cidrs_are_checked_before_calling_github(mount, github):
     await mount.request("update", "config", {"token_bound_cidrs": "10.0.0.0/8"})
-    request_count = len(github.asked)
+    request_count = len(github.requests)
     with pytest.raises(PermissionDenied):
         await login(mount, github.token("ann", ["acme"]), address="192.0.2.1")
-    assert len(github.asked) == request_count
+    assert len(github.requests) == request_count
 
 
 async def test_renewal_rechecks_membership_and_teams(mount, github):

@@ -5,7 +5,7 @@ import time
 import pytest
 from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.auth.jwt import ENGINE
 
@@ -22,18 +22,18 @@ def _running():
 def provider(_running):
     """Yield the shared provider, and restore its initial state afterwards."""
     before = dict(vars(_running))
-    _running.asked = []
+    _running.requests = []
     yield _running
     vars(_running).update(before)
 
 
-class Methods(Mounted):
+class JWTMount(Mounted):
     """A jwt mount with helpers for JWT and OIDC logins."""
 
     async def login(self, token, role="dev", address="127.0.0.1"):
         return (await self.request("update", "login", {"role": role, "jwt": token}, address=address)).login
 
-    async def begin(self, redirect_uri=BACK, **extra_fields):
+    async def start_login(self, redirect_uri=BACK, **extra_fields):
         """Start an OIDC login and return the authorization URL."""
         return (await self.body("update", "oidc/auth_url", {"redirect_uri": redirect_uri, **extra_fields}))["auth_url"]
 
@@ -58,7 +58,7 @@ async def mount():
     """Mount the method without a configuration. Its clock is frozen at the real time, which the provider uses."""
     clock = FakeClock(time.time())
     store = await open_memory(clock)
-    yield Methods(store, ENGINE, a_mount("jwt", is_auth=True), clock)
+    yield JWTMount(store, ENGINE, build_mount("jwt", is_auth=True), clock)
     await store.close()
 
 
@@ -76,5 +76,5 @@ async def jwt_mount(mount, provider):
     fields = {"jwks_url": f"{provider.address}/jwks", "jwks_ca_pem": provider.certificate}
     await mount.request("update", "config", fields)
     await mount.request("update", "role/dev", {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault"})
-    provider.asked.clear()
+    provider.requests.clear()
     return mount

@@ -18,9 +18,7 @@ def graph(provider, monkeypatch):
     def find_owner(token):
         return "ann" if token in provider.tokens else {"anns": "ann", "bobs": "bob"}.get(token)
 
-    with running_fake(
-        TLSServer, FakeGraph(find_owner, {"ann": MANY, "bob": ["admins"]}), ca=provider.authority
-    ) as fake:
+    with running_fake(TLSServer, FakeGraph(find_owner, {"ann": MANY, "bob": ["admins"]}), ca=provider.ca) as fake:
         monkeypatch.setattr(entra, "GRAPH_URLS", dict.fromkeys(entra.GRAPH_URLS, fake.address))
         yield fake
 
@@ -33,7 +31,7 @@ async def configure(oidc_mount, provider, **settings):
 
 
 async def log_in(oidc_mount, provider):
-    return await oidc_mount.finish(provider.browse(await oidc_mount.begin()))
+    return await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))
 
 
 def build_overage_claims(endpoint):
@@ -42,7 +40,7 @@ def build_overage_claims(endpoint):
 
 async def test_groups_in_the_token_need_no_request(oidc_mount, provider, graph):
     await configure(oidc_mount, provider)
-    assert (list((await log_in(oidc_mount, provider)).groups), graph.asked) == (["dev", "ops"], [])
+    assert (list((await log_in(oidc_mount, provider)).groups), graph.requests) == (["dev", "ops"], [])
 
 
 @pytest.mark.parametrize("endpoint", [LEGACY_ENDPOINT, "https://graph.microsoft.com/v1.0/users/ann/getMemberObjects"])
@@ -62,7 +60,7 @@ async def test_the_access_token_goes_only_to_graph(oidc_mount, provider, graph):
     }
     with pytest.raises(BadRequest, match="does not point to Microsoft Graph"):
         await log_in(oidc_mount, provider)
-    assert not graph.asked
+    assert not graph.requests
 
 
 async def test_fetch_groups_replaces_the_tokens_groups(oidc_mount, provider, graph):

@@ -34,7 +34,7 @@ def log_in(oidc_mount, provider, directory):
         account = {"gsuite_service_account": directory.key_file, "gsuite_admin_impersonate": ADMIN}
         await oidc_mount.configure(provider, provider_config={"provider": "gsuite", **account, **settings})
         await oidc_mount.request("update", "role/people", role or {"groups_claim": "groups"})
-        return await oidc_mount.finish(provider.browse(await oidc_mount.begin()))
+        return await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))
 
     return log_in
 

@@ -47,7 +47,7 @@ async def test_key_rotation_at_the_provider_is_picked_up(jwt_mount, provider):
     jwt_mount.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
     logins = await asyncio.gather(*(jwt_mount.login(token) for token in [old, provider.sign()] * 5))
     assert len(logins) == 10
-    assert provider.asked == ["/jwks"] * 2
+    assert provider.requests == ["/jwks"] * 2
     provider.shown = provider.keys[1:]
     jwt_mount.clock.advance(CACHE_TTL_SECONDS)
     assert await jwt_mount.login(provider.sign())
@@ -61,7 +61,7 @@ async def test_unknown_key_ids_do_not_flood_the_provider(jwt_mount, provider):
     forged = [provider.sign() for _ in range(20)]
     results = await asyncio.gather(*(jwt_mount.login(token) for token in forged), return_exceptions=True)
     assert all(isinstance(result, BadRequest) for result in results)
-    assert provider.asked == ["/jwks"]
+    assert provider.requests == ["/jwks"]
     assert await jwt_mount.login(real)
 
 

@@ -6,7 +6,7 @@ from http.client import HTTPSConnection
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from support.harness.connection_guard import reach_only
+from support.harness.connection_guard import restrict_connections
 
 from strongroom_node.auth.jwt import ENGINE, state
 from strongroom_node.auth.jwt.engine import TokenIssuer
@@ -35,7 +35,7 @@ async def test_oidc_login_uses_pkce_and_userinfo_claims(oidc_mount, provider):
         "verbose_oidc_logging": True,
     }
     await oidc_mount.request("update", "role/people", fields)
-    url = await oidc_mount.begin(client_nonce="mine")
+    url = await oidc_mount.start_login(client_nonce="mine")
     query = {name: values[0] for name, values in parse_qs(urlsplit(url).query).items()}
     assert (query["scope"], query["max_age"], query["code_challenge_method"]) == ("openid email", "60", "S256")
     result = await oidc_mount.finish(provider.browse(url), client_nonce="mine")
@@ -47,18 +47,18 @@ async def test_oidc_login_uses_pkce_and_userinfo_claims(oidc_mount, provider):
 async def test_state_can_complete_only_one_login(oidc_mount, provider, accepts_code_reuse):
     """This holds for concurrent callbacks, even if the provider accepts a code twice."""
     provider.takes_codes_twice = accepts_code_reuse
-    callback = provider.browse(await oidc_mount.begin())
+    callback = provider.browse(await oidc_mount.start_login())
     results = await asyncio.gather(*(oidc_mount.finish(callback) for _ in range(4)), return_exceptions=True)
     assert sum(not isinstance(result, BadRequest) for result in results) == 1
-    request_count = len(provider.asked)
+    request_count = len(provider.requests)
     for code in (callback["code"], "another"):
         with pytest.raises(BadRequest, match="Expired or missing OAuth state"):
             await oidc_mount.finish({**callback, "code": code})
-    assert len(provider.asked) == request_count, "the provider must not be called"
+    assert len(provider.requests) == request_count, "the provider must not be called"
 
 
 async def test_login_fails_if_the_role_is_deleted_during_the_callback(oidc_mount, provider, monkeypatch):
-    callback, real = provider.browse(await oidc_mount.begin()), TokenIssuer.verify_token
+    callback, real = provider.browse(await oidc_mount.start_login()), TokenIssuer.verify_token
 
     async def delete_role_first(*arguments):
         await oidc_mount.request("delete", "role/people")
@@ -71,7 +71,7 @@ async def test_login_fails_if_the_role_is_deleted_during_the_callback(oidc_mount
 
 async def test_auth_url_stores_nothing_and_used_state_expires(oidc_mount, provider):
     before = oidc_mount.view.walk()
-    callback = provider.browse([await oidc_mount.begin() for _ in range(20)][-1])
+    callback = provider.browse([await oidc_mount.start_login() for _ in range(20)][-1])
     assert oidc_mount.view.walk() == before
     await oidc_mount.finish(callback)
     assert len(oidc_mount.view.walk()) == len(before) + 1
@@ -86,14 +86,14 @@ async def test_auth_url_works_on_a_standby_and_callback_runs_on_the_active_node(
 
     with monkeypatch.context() as standby:
         standby.setattr(oidc_mount.store.barrier, "admit", admit)
-        callback = provider.browse(await oidc_mount.begin())
+        callback = provider.browse(await oidc_mount.start_login())
     locations = {path.where for path in ENGINE.paths if path.pattern == "oidc/callback"}
     assert locations == {Where.ACTIVE}, "a code must not be spent on a node that may not write"
     assert await oidc_mount.finish(callback)
 
 
 async def test_forged_or_expired_state_is_rejected(oidc_mount, provider):
-    callback = provider.browse(await oidc_mount.begin())
+    callback = provider.browse(await oidc_mount.start_login())
     text = callback["state"]
     first, later = (text[:at] + ("B" if text[at] == "A" else "A") + text[at + 1 :] for at in (0, 60))
     for forged in ("", "x", text[:-2], first, later, "A" * 10_000, "\ud800"):
@@ -105,14 +105,14 @@ async def test_forged_or_expired_state_is_rejected(oidc_mount, provider):
 
 
 async def test_config_write_invalidates_pending_logins(oidc_mount, provider):
-    callback = provider.browse(await oidc_mount.begin())
+    callback = provider.browse(await oidc_mount.start_login())
     await oidc_mount.configure(provider)
     with pytest.raises(BadRequest, match="Expired or missing OAuth state"):
         await oidc_mount.finish(callback)
 
 
 async def test_callback_requires_the_client_nonce(oidc_mount, provider):
-    callback = provider.browse(await oidc_mount.begin(client_nonce="mine"))
+    callback = provider.browse(await oidc_mount.start_login(client_nonce="mine"))
     for fields in ({}, {"client_nonce": "theirs"}):
         with pytest.raises(BadRequest, match="invalid client_nonce"):
             await oidc_mount.finish(callback, **fields)
@@ -121,7 +121,7 @@ async def test_callback_requires_the_client_nonce(oidc_mount, provider):
 
 async def test_code_of_another_login_is_rejected(oidc_mount, provider):
     """An attacker injects a code into a victim's login. PKCE and the nonce bind each code to its state."""
-    mine, theirs = provider.browse(await oidc_mount.begin()), provider.browse(await oidc_mount.begin())
+    mine, theirs = provider.browse(await oidc_mount.start_login()), provider.browse(await oidc_mount.start_login())
     with pytest.raises(BadRequest, match=r"Error exchanging oidc code: .* status 400 \(invalid_grant\)"):
         await oidc_mount.finish({"state": mine["state"], "code": theirs["code"]})
 
@@ -144,7 +144,7 @@ async def test_id_token_with_mismatched_claims_is_rejected(oidc_mount, provider,
     fields = {"user_claim": "email", "allowed_redirect_uris": BACK, "max_age": 600, "bound_subject": "ann"}
     await oidc_mount.request("update", "role/people", fields)
     provider.claims = claims
-    callback = provider.browse(await oidc_mount.begin())
+    callback = provider.browse(await oidc_mount.start_login())
     with pytest.raises(BadRequest, match=message):
         await oidc_mount.finish(callback)
 
@@ -152,14 +152,14 @@ async def test_id_token_with_mismatched_claims_is_rejected(oidc_mount, provider,
 async def test_bound_audiences_apply_to_the_id_token(oidc_mount, provider):
     await oidc_mount.request("update", "role/people", {"bound_audiences": "vault"})
     with pytest.raises(BadRequest, match="does not match any of the role's"):
-        await oidc_mount.finish(provider.browse(await oidc_mount.begin()))
+        await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))
     provider.claims = {"aud": ["strongroom", "vault"]}
-    assert await oidc_mount.finish(provider.browse(await oidc_mount.begin()))
+    assert await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))
 
 
 async def test_userinfo_for_another_subject_is_ignored(oidc_mount, provider):
     provider.more = {"sub": "bob", "email": "bob@example.org"}
-    assert (await oidc_mount.finish(provider.browse(await oidc_mount.begin()))).alias == "ann@example.org"
+    assert (await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))).alias == "ann@example.org"
 
 
 @pytest.mark.parametrize("endpoint", ["token_endpoint", "userinfo_endpoint", "jwks_uri"])
@@ -170,14 +170,14 @@ async def test_discovery_document_cannot_point_to_internal_addresses(
     oidc_mount, provider, endpoint, address, monkeypatch
 ):
     """Control of the discovery document must not allow requests to the node's internal network (SSRF)."""
-    reach_only(monkeypatch, provider.address)
+    restrict_connections(monkeypatch, provider.address)
     provider.document = {endpoint: address}
     if endpoint == "jwks_uri":
         with pytest.raises(BadRequest, match=r"error checking oidc discovery URL: .* jwks_url and jwks_ca_pem"):
             await oidc_mount.configure(provider)
         return
     await oidc_mount.configure(provider)
-    callback = provider.browse(await oidc_mount.begin())
+    callback = provider.browse(await oidc_mount.start_login())
     if endpoint == "userinfo_endpoint":
         assert await oidc_mount.finish(callback), "the token has all that is needed"
         return
@@ -207,24 +207,24 @@ async def test_discovery_document_cannot_point_to_internal_addresses(
 )
 async def test_redirect_uri_must_be_allowed_by_the_role(oidc_mount, uri, allowed):
     await oidc_mount.request("update", "role/people", {"allowed_redirect_uris": [BACK, "https://vault.example/cb"]})
-    assert bool(await oidc_mount.begin(uri)) is allowed
+    assert bool(await oidc_mount.start_login(uri)) is allowed
 
 
 async def test_cidrs_and_role_are_checked_before_the_code_exchange(oidc_mount, provider):
-    callback = provider.browse(await oidc_mount.begin())
-    request_count = len(provider.asked)
+    callback = provider.browse(await oidc_mount.start_login())
+    request_count = len(provider.requests)
     await oidc_mount.request("update", "role/people", {"token_bound_cidrs": "10.0.0.0/8"})
     with pytest.raises(PermissionDenied):
         await oidc_mount.finish(callback)
     await oidc_mount.request("delete", "role/people")
     with pytest.raises(BadRequest, match="Role could not be found"):
         await oidc_mount.finish(callback)
-    assert len(provider.asked) == request_count
+    assert len(provider.requests) == request_count
 
 
 async def test_form_post_id_token_completes_one_login(oidc_mount, provider):
     await oidc_mount.configure(provider, oidc_response_mode="form_post", oidc_response_types="id_token")
-    url = await oidc_mount.begin()
+    url = await oidc_mount.start_login()
     query = {name: values[0] for name, values in parse_qs(urlsplit(url).query).items()}
     assert (query["response_mode"], query["response_type"]) == ("form_post", "id_token")
     callback = {"state": query["state"]}
@@ -250,12 +250,12 @@ async def test_callback_post_and_empty_redirect_uri_are_rejected(oidc_mount):
     with pytest.raises(UnsupportedOperation):
         await oidc_mount.request("update", "oidc/callback", {"state": "x"})
     with pytest.raises(BadRequest, match="missing redirect_uri"):
-        await oidc_mount.begin("")
+        await oidc_mount.start_login("")
 
 
 async def test_jwt_role_neither_starts_nor_completes_an_oidc_login(oidc_mount, provider):
-    callback = provider.browse(await oidc_mount.begin())
+    callback = provider.browse(await oidc_mount.start_login())
     await oidc_mount.request("update", "role/people", {"role_type": "jwt", "bound_audiences": "strongroom"})
-    assert await oidc_mount.begin() == ""
+    assert await oidc_mount.start_login() == ""
     with pytest.raises(BadRequest, match="Role could not be found"):
         await oidc_mount.finish(callback)

@@ -29,4 +29,4 @@ async def test_discovered_provider_verifies_tokens_and_starts_logins(mount, prov
         else:
             with pytest.raises(BadRequest, match="no known key"):
                 await mount.login(token)
-    assert (await mount.begin(role="people")).startswith(f"{provider.address}/authorize?")
+    assert (await mount.start_login(role="people")).startswith(f"{provider.address}/authorize?")

@@ -92,7 +92,7 @@ async def test_audience_must_match_in_the_claims_and_the_review(mount, cluster):
     await expect_denial(mount, cluster.token(aud="vault2"), message="invalid audience (aud) claim")
     token = cluster.token(aud=[AUDIENCE, "vault"])
     assert await login(mount, token)
-    assert cluster.asked[-1].json["spec"]["audiences"] == ["vault"]
+    assert cluster.requests[-1].json["spec"]["audiences"] == ["vault"]
     cluster.knows_audiences = False  # the review then confirms no audience
     await expect_denial(mount, token)
 
@@ -117,7 +117,7 @@ async def test_only_bound_service_accounts_log_in(mount, cluster):
     await expect_denial(mount, cluster.token(name="job"), message="service account name not authorized")
     await expect_denial(mount, cluster.token(name="WEB"))
     await expect_denial(mount, cluster.token(namespace="test"), message="namespace not authorized")
-    assert not cluster.asked, "the login is denied before the token review"
+    assert not cluster.requests, "the login is denied before the token review"
     bound = {"bound_service_account_names": ["web-*", "api"], "bound_service_account_namespaces": "team-*"}
     await mount.request("update", "role/teams", bound)
     assert await login(mount, cluster.token("team-a", "web-1"), "teams")
@@ -159,7 +159,7 @@ async def test_invalid_kubernetes_name_is_denied_before_the_review(mount, cluste
     await mount.request("update", "role/all", wildcards)
     for part in ("name", "namespace", "uid"):
         await expect_denial(mount, cluster.token(**{part: name}), "all")
-    assert not cluster.asked
+    assert not cluster.requests
 
 
 @pytest.mark.integration
@@ -169,7 +169,7 @@ async def test_pem_keys_reject_forged_signatures_before_the_review(mount, cluste
     token = cluster.token()
     assert await login(mount, token)
     header, payload, signature = token.split(".")
-    request_count = len(cluster.asked)
+    request_count = len(cluster.requests)
     none = encode_base64url(b'{"alg":"none"}')
     confused = encode_base64url(b'{"alg":"HS256"}')
     mac = encode_base64url(
@@ -185,7 +185,7 @@ async def test_pem_keys_reject_forged_signatures_before_the_review(mount, cluste
         cluster.token(key="other cluster"),
     ):
         await expect_denial(mount, forged)
-    assert len(cluster.asked) == request_count
+    assert len(cluster.requests) == request_count
 
 
 class _Key:
@@ -220,7 +220,7 @@ async def test_token_bound_cidrs_are_checked_before_the_review(mount, cluster):
     await mount.request("update", "role/web", {"token_bound_cidrs": "10.0.0.0/8"})
     with pytest.raises(PermissionDenied):
         await login(mount, cluster.token(), address="192.0.2.1")
-    assert not cluster.asked
+    assert not cluster.requests
     assert await login(mount, cluster.token(), address="10.0.0.1")
 
 
@@ -229,7 +229,7 @@ async def test_reviewer_token_is_selected_by_precedence(mount, cluster, tmp_path
     monkeypatch.setattr(client_module, "POD_DIRECTORY", tmp_path)
 
     def bearer():
-        return cluster.asked[-1].headers["Authorization"]
+        return cluster.requests[-1].headers["Authorization"]
 
     first, second, caller = cluster.token(name="node"), cluster.token(name="node", jti="2"), cluster.token()
     await login(mount, caller)
@@ -292,13 +292,13 @@ async def test_api_failure_is_an_upstream_failure(mount, cluster):
 
 async def test_redirect_from_the_api_is_not_followed(mount, cluster):
     with running_fake() as front, running_fake() as inner:
-        front.answer("POST", REVIEWS, None, 307, Location=f"{inner.address}{REVIEWS}")
+        front.add_response("POST", REVIEWS, None, 307, Location=f"{inner.address}{REVIEWS}")
         await mount.request(
             "update", "config", {"kubernetes_host": front.address, "token_reviewer_jwt": "reviewer-token"}
         )
         with pytest.raises(UpstreamFailed, match="status 307"):
             await login(mount, cluster.token())
-        assert not inner.asked
+        assert not inner.requests
 
 
 def build_renewal(result, **overrides):
@@ -349,7 +349,7 @@ async def test_renewal_survives_an_outage_of_the_api(mount, cluster, monkeypatch
     monkeypatch.setattr(login_module, "RENEWAL_CHECK_TIMEOUT_SECONDS", 0.2)
     request = build_renewal(await login(mount, cluster.token()))
     with running_fake() as failing, socket.create_server(("127.0.0.1", 0)) as silent:
-        failing.answer("GET", "/api/v1/namespaces/prod/serviceaccounts/web", None, 503)
+        failing.add_response("GET", "/api/v1/namespaces/prod/serviceaccounts/web", None, 503)
         for host in (f"http://127.0.0.1:{free_port()}", failing.address, f"http://127.0.0.1:{silent.getsockname()[1]}"):
             await mount.request("update", "config", {"kubernetes_host": host})
             assert (await ENGINE.renew_login(mount.engine, request)).login.token.policies == ("p",)

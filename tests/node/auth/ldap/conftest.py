@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 from support.servers.slapd import ADMIN, ADMIN_PASSWORD, GROUPS, PEOPLE
 
 from strongroom_node.auth.ldap import ENGINE
@@ -26,7 +26,7 @@ async def ldap(slapd):
     """Mount the method with a bind account for user searches, which is the common setup."""
     clock = FakeClock()
     store = await open_memory(clock)
-    mount = LDAPMount(store, ENGINE, a_mount("ldap", is_auth=True), clock)
+    mount = LDAPMount(store, ENGINE, build_mount("ldap", is_auth=True), clock)
     await mount.configure(url=slapd.url, binddn=ADMIN, bindpass=ADMIN_PASSWORD, userdn=PEOPLE, groupdn=GROUPS)
     yield mount
     await mount.engine.close()

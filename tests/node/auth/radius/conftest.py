@@ -3,7 +3,7 @@
 import pytest
 from support.fakes.radius import running_fake_radius
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.auth.radius import ENGINE
 
@@ -23,7 +23,7 @@ class RADIUSMount(Mounted):
 async def radius():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield RADIUSMount(store, ENGINE, a_mount("radius", is_auth=True), clock)
+    yield RADIUSMount(store, ENGINE, build_mount("radius", is_auth=True), clock)
     await store.close()
 
 

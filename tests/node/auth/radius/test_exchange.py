@@ -42,7 +42,7 @@ async def test_fake_server_agrees_with_freeradius(fake):
 async def test_request_carries_the_nas_identifier(fake):
     for config, name in ((build_config(fake), b"strongroom"), (build_config(fake, nas_identifier="door 1"), b"door 1")):
         await is_password_accepted(config, "ann", "ann-pw")
-        assert fake.asked[-1][32] == [name]
+        assert fake.requests[-1][32] == [name]
 
 
 async def get_timeout_message(server, name, password):
@@ -60,7 +60,7 @@ async def get_timeout_message(server, name, password):
 async def test_response_without_a_message_authenticator_is_ignored(freeradius, fake):
     """An on-path attacker can forge the MD5 response authenticator (CVE-2024-3596)."""
     assert "CVE-2024-3596" in await get_timeout_message(freeradius, "old", "old-pw")
-    fake.answer = lambda request: [fake.reply(request, AccessAccept, signed=False)]
+    fake.respond = lambda request: [fake.reply(request, AccessAccept, signed=False)]
     assert "CVE-2024-3596" in await get_timeout_message(fake, "ann", "wrong")
 
 
@@ -82,21 +82,21 @@ async def test_forged_responses_are_ignored(fake):
             fake.reply(request, AccessAccept),
         ]
 
-    fake.answer = forge
+    fake.respond = forge
     assert await is_password_accepted(build_config(fake), "ann", "wrong") is False
 
 
 async def test_access_challenge_counts_as_a_rejection(fake):
-    fake.answer = lambda request: [fake.reply(request, AccessChallenge)]
+    fake.respond = lambda request: [fake.reply(request, AccessChallenge)]
     assert await is_password_accepted(build_config(fake), "ann", "ann-pw") is False
 
 
 async def test_lost_request_is_retransmitted(fake, monkeypatch):
     monkeypatch.setattr(exchange, "RETRANSMIT_INTERVAL_SECONDS", 0.01)
-    fake.answer = lambda request: fake.usual(request) if len(fake.asked) > 2 else []
+    fake.respond = lambda request: fake.respond_correctly(request) if len(fake.requests) > 2 else []
     assert await is_password_accepted(build_config(fake), "ann", "ann-pw")
-    assert len({request.authenticator for request in fake.asked}) == 1
-    fake.answer = lambda request: []
+    assert len({request.authenticator for request in fake.requests}) == 1
+    fake.respond = lambda request: []
     with pytest.raises(RADIUSTimeout, match="timed out"):
         await is_password_accepted(build_config(fake, read_timeout=0.05), "ann", "ann-pw")
 

@@ -111,13 +111,13 @@ async def test_login_failures_map_to_distinct_errors(radius, fake, monkeypatch):
     for name, password in (("ann", "wrong"), ("nobody", "ann-pw"), ("ann ", "ann-pw"), ("ａｎｎ", "ann-pw")):
         with pytest.raises(CredentialsInvalid, match="access denied by the authentication server"):
             await radius.login(name, password)
-    assert len(fake.asked) == 2, "alternative spellings never reach the server"
+    assert len(fake.requests) == 2, "alternative spellings never reach the server"
     with pytest.raises(PermissionDenied):
         await radius.login("ann", "ann-pw")
     for fields in ({"password": "x"}, {"username": "ann"}, {"username": "ann", "password": ""}):
         with pytest.raises(BadRequest, match="cannot be empty"):
             await radius.request("update", "login", fields)
-    fake.answer = lambda request: []
+    fake.respond = lambda request: []
     for settings in ({"read_timeout": 0.01}, {"host": "a..b"}):
         await radius.use(fake, **settings)
         with pytest.raises(BadRequest, match="did not respond"):

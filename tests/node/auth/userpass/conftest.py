@@ -3,7 +3,7 @@
 import bcrypt
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.auth.userpass import ENGINE, passwords
 
@@ -19,5 +19,5 @@ def _cheap_hashes(monkeypatch):
 async def users():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Mounted(store, ENGINE, a_mount("userpass", is_auth=True), clock)
+    yield Mounted(store, ENGINE, build_mount("userpass", is_auth=True), clock)
     await store.close()

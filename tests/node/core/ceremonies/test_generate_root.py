@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.harness.ceremonies import TOKEN, forged_beside
+from support.harness.ceremonies import TOKEN, forge_share
 
 from strongroom_node.sdk.errors import BadRequest
 
@@ -125,7 +125,7 @@ async def test_token_that_cannot_be_encoded_is_revoked(unsealed):
 async def test_recovery_keys_generate_a_root_token_and_forged_ones_do_not(unsealed_static, harness):
     started = await unsealed_static.request("PUT", "generate-root/attempt", {})
     assert started["required"] == 2
-    forged = forged_beside(unsealed_static.keys[0])
+    forged = forge_share(unsealed_static.keys[0])
     with pytest.raises(BadRequest, match="root generation aborted: recovery key does not match"):
         await submit_shares(unsealed_static, started["nonce"], unsealed_static.keys[0], forged)
     completed = await submit_shares(unsealed_static, started["nonce"], *unsealed_static.keys[1:])

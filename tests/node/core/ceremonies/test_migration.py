@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 from support.fakes.kms import FakeKMS
-from support.harness.ceremonies import CeremonyHarness, forged_beside
+from support.harness.ceremonies import CeremonyHarness, forge_share
 
 from strongroom_cluster.store import open_store
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
@@ -161,7 +161,7 @@ async def test_share_without_the_migrate_flag_is_rejected(setup, harness):
 
 async def test_wrong_shares_do_not_migrate(setup, harness):
     with pytest.raises(BadRequest, match="unable to retrieve stored keys"):
-        await harness.unseal(setup.keys[0], forged_beside(setup.keys[0]), migrate=True)
+        await harness.unseal(setup.keys[0], forge_share(setup.keys[0]), migrate=True)
     status = await harness.status()
     assert (status["migration"], status["sealed"], status["progress"]) == (True, True, 0)
     await harness.seal_manager.stop()

@@ -4,7 +4,7 @@ import asyncio
 import base64
 
 import pytest
-from support.harness.ceremonies import forged_beside
+from support.harness.ceremonies import forge_share
 
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_storage.errors import LogBusy
@@ -180,7 +180,7 @@ async def test_old_shares_stay_valid_until_verification_completes(unsealed):
     with pytest.raises(BadRequest, match="already been provided during this verify operation"):
         await submit_shares(unsealed, nonce, completed["keys"][0], step="rekey/verify")
     with pytest.raises(BadRequest, match="rekey verification failed; incorrect key shares supplied"):
-        await submit_shares(unsealed, nonce, forged_beside(completed["keys"][0]), step="rekey/verify")
+        await submit_shares(unsealed, nonce, forge_share(completed["keys"][0]), step="rekey/verify")
     second_nonce = (await unsealed.request("GET", "rekey/verify"))["nonce"]
     assert second_nonce != nonce
     with pytest.raises(BadRequest, match="incorrect nonce"):
@@ -250,7 +250,7 @@ async def test_recovery_rekey_replaces_the_recovery_key(unsealed_static):
     harness, path = unsealed_static, "rekey-recovery-key"
     nonce = (await start_rekey(harness, 2, 2, path=path))["nonce"]
     with pytest.raises(BadRequest, match="recovery key does not match submitted values"):
-        await submit_shares(harness, nonce, harness.keys[0], forged_beside(harness.keys[0]), step=f"{path}/update")
+        await submit_shares(harness, nonce, harness.keys[0], forge_share(harness.keys[0]), step=f"{path}/update")
     with pytest.raises(BadRequest, match="provided during this rekey operation"):
         await submit_shares(harness, nonce, harness.keys[0], harness.keys[0], step=f"{path}/update")
     completed = await submit_shares(harness, nonce, harness.keys[1], step=f"{path}/update")

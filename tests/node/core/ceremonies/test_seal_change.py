@@ -2,7 +2,7 @@
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.harness.ceremonies import STATIC, CeremonyHarness, forged_beside
+from support.harness.ceremonies import STATIC, CeremonyHarness, forge_share
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardRejected
 from strongroom_node.core.ceremonies.bodies import RekeyBody
@@ -132,10 +132,10 @@ async def test_wrong_keys_change_nothing_and_never_reach_the_new_seal(node):
     before, new_kms = read_records(node), FakeKMS("another")
     node.seal_manager.stage_seal(new_kms.seal())
     await node.seal_manager.seal_change.start()
-    calls = new_kms.asked
+    calls = new_kms.call_count
     with pytest.raises(BadRequest, match="recovery key does not match"):
-        await submit(node, node.keys[0], forged_beside(node.keys[0]))
-    assert (read_records(node), new_kms.asked) == (before, calls)
+        await submit(node, node.keys[0], forge_share(node.keys[0]))
+    assert (read_records(node), new_kms.call_count) == (before, calls)
     assert (await submit(node, *node.keys[1:]))[0]["complete"]
 
 

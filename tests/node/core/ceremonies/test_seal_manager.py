@@ -5,7 +5,7 @@ import base64
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.harness.ceremonies import STATIC, CeremonyHarness, forged_beside
+from support.harness.ceremonies import STATIC, CeremonyHarness, forge_share
 
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Internal, Unavailable
@@ -205,7 +205,7 @@ async def test_node_stays_sealed_at_startup_if_uninitialized_or_shamir(harness, 
 async def test_recovery_keys_unseal_a_manually_sealed_node_only_with_the_right_seal(unsealed_static):
     await unsealed_static.seal_manager.seal()
     with pytest.raises(BadRequest, match="recovery key does not match"):
-        await unsealed_static.unseal(unsealed_static.keys[0], forged_beside(unsealed_static.keys[0]))
+        await unsealed_static.unseal(unsealed_static.keys[0], forge_share(unsealed_static.keys[0]))
     assert unsealed_static.seal_manager.is_sealed
     assert (await unsealed_static.unseal(*unsealed_static.keys[:2]))["sealed"] is False
     unsealed_static.store.barrier.seal()

@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import dataclass
 
 import pytest
-from support.harness.ceremonies import STATIC, CeremonyHarness, forged_beside
+from support.harness.ceremonies import STATIC, CeremonyHarness, forge_share
 
 from strongroom_node.core.ceremonies import seal_manager
 from strongroom_node.core.ceremonies.migration import SealMigration
@@ -38,31 +38,31 @@ def create_unsealer(harness):
 
 
 @pytest.fixture
-async def newcomer():
+async def joining_node():
     harness = CeremonyHarness()
     yield harness
     await harness.store.close()
 
 
 @pytest.fixture
-async def static_newcomer():
+async def static_joining_node():
     harness = CeremonyHarness("static", STATIC)
     yield harness
     await harness.store.close()
 
 
-async def test_joining_node_requires_the_clusters_shares(unsealed, newcomer):
-    unsealer = create_unsealer(newcomer)
+async def test_joining_node_requires_the_clusters_shares(unsealed, joining_node):
+    unsealer = create_unsealer(joining_node)
     with pytest.raises(BadRequest, match="not initialized"):
         await unsealer.submit_share(decode_share(unsealed.keys[0]), migrate=False)
-    assert await unsealer.accept_invitation(Invitation(unsealed, newcomer)) is None
+    assert await unsealer.accept_invitation(Invitation(unsealed, joining_node)) is None
     assert unsealer.is_invited
     assert unsealer.get_status() == {"t": 3, "n": 5, "progress": 0, "nonce": ""}
 
     for share in unsealed.keys[:2]:
         assert await unsealer.submit_share(decode_share(share), migrate=False) is None
     with pytest.raises(BadRequest, match="invalid key"):
-        await unsealer.submit_share(decode_share(forged_beside(*unsealed.keys[:2])), migrate=False)
+        await unsealer.submit_share(decode_share(forge_share(*unsealed.keys[:2])), migrate=False)
     assert unsealer.is_invited
 
     results = [await unsealer.submit_share(decode_share(share), migrate=False) for share in unsealed.keys[:3]]
@@ -70,9 +70,9 @@ async def test_joining_node_requires_the_clusters_shares(unsealed, newcomer):
     assert not unsealer.is_invited
 
 
-async def test_auto_unseal_node_joins_without_shares(unsealed_static, static_newcomer):
-    unsealer = create_unsealer(static_newcomer)
-    invitation = Invitation(unsealed_static, static_newcomer, Unavailable("no room"))
+async def test_auto_unseal_node_joins_without_shares(unsealed_static, static_joining_node):
+    unsealer = create_unsealer(static_joining_node)
+    invitation = Invitation(unsealed_static, static_joining_node, Unavailable("no room"))
     with pytest.raises(Unavailable):
         await unsealer.accept_invitation(invitation)
     assert not unsealer.is_invited  # it can request another invitation, or be initialized
@@ -80,10 +80,10 @@ async def test_auto_unseal_node_joins_without_shares(unsealed_static, static_new
     assert await unsealer.accept_invitation(invitation) == unsealed_static.store.barrier.keys.root_key()
 
 
-async def test_invitation_with_another_seal_type_is_rejected(unsealed, static_newcomer):
-    unsealer = create_unsealer(static_newcomer)
+async def test_invitation_with_another_seal_type_is_rejected(unsealed, static_joining_node):
+    unsealer = create_unsealer(static_joining_node)
     with pytest.raises(BadRequest, match='sealed with "shamir"'):
-        await unsealer.accept_invitation(Invitation(unsealed, static_newcomer))
+        await unsealer.accept_invitation(Invitation(unsealed, static_joining_node))
     assert not unsealer.is_invited
     assert unsealer.get_status()["t"] == 0
 
@@ -100,28 +100,28 @@ class UnreachableInvitation(Invitation):
         self.waiting.set()
 
 
-async def test_unseal_returns_and_shutdown_works_while_the_join_hangs(unsealed, newcomer, monkeypatch):
+async def test_unseal_returns_and_shutdown_works_while_the_join_hangs(unsealed, joining_node, monkeypatch):
     monkeypatch.setattr(seal_manager, "JOIN_TIMEOUT_SECONDS", 0.05)
-    await newcomer.seal_manager.accept_invitation(UnreachableInvitation(unsealed, newcomer))
-    status = await newcomer.unseal(*unsealed.keys[:3])
+    await joining_node.seal_manager.accept_invitation(UnreachableInvitation(unsealed, joining_node))
+    status = await joining_node.unseal(*unsealed.keys[:3])
     assert (status["sealed"], status["progress"]) == (True, 0)
     async with asyncio.timeout(30):
-        await newcomer.seal_manager.stop_auto_unseal()
+        await joining_node.seal_manager.stop_auto_unseal()
 
 
-async def test_share_submitted_before_the_invitation_waits_for_it(unsealed, newcomer):
-    newcomer.seal_manager.is_joining = True
-    unseal_task = asyncio.create_task(newcomer.unseal(unsealed.keys[0]))
+async def test_share_submitted_before_the_invitation_waits_for_it(unsealed, joining_node):
+    joining_node.seal_manager.is_joining = True
+    unseal_task = asyncio.create_task(joining_node.unseal(unsealed.keys[0]))
     await asyncio.sleep(0)
-    await newcomer.seal_manager.accept_invitation(Invitation(unsealed, newcomer))
+    await joining_node.seal_manager.accept_invitation(Invitation(unsealed, joining_node))
     assert (await unseal_task)["progress"] == 1
 
 
-async def test_share_is_rejected_if_no_invitation_arrives_in_time(unsealed, newcomer, monkeypatch):
+async def test_share_is_rejected_if_no_invitation_arrives_in_time(unsealed, joining_node, monkeypatch):
     monkeypatch.setattr(seal_manager, "INVITATION_TIMEOUT_SECONDS", 0.01)
-    await newcomer.store.start()
-    newcomer.seal_manager.is_joining = True
+    await joining_node.store.start()
+    joining_node.seal_manager.is_joining = True
     with pytest.raises(BadRequest, match="not initialized, and no member of a cluster has invited this node yet"):
-        await newcomer.unseal(unsealed.keys[0])
-    keys = (await newcomer.init())["keys"]  # as the first node of a cluster, whose configuration lists the others
-    assert (await newcomer.unseal(*keys[:3]))["sealed"] is False
+        await joining_node.unseal(unsealed.keys[0])
+    keys = (await joining_node.init())["keys"]  # as the first node of a cluster, whose configuration lists the others
+    assert (await joining_node.unseal(*keys[:3]))["sealed"] is False

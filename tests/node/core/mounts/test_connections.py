@@ -3,7 +3,7 @@ import ssl
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.core.mounts.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
@@ -22,7 +22,7 @@ def metrics():
 
 @pytest.fixture
 def system(metrics, clock):
-    return ExternalSystems(metrics, clock).get_system(a_mount("database"), "pg")
+    return ExternalSystems(metrics, clock).get_system(build_mount("database"), "pg")
 
 
 def call_system(system, error=None):

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.core.mounts import periodic as periodic_module
 from strongroom_node.core.mounts.periodic import PeriodicRunner
@@ -23,7 +23,7 @@ class PeriodicHarness:
         self.table = {f"{name}/": self._mount(name) for name in works}
 
     def _mount(self, name):
-        mount = a_mount(name)
+        mount = build_mount(name)
         return type(mount)(uuid=name, path=f"{name}/", type=name, accessor=name, tainted=name == "tainted")
 
     def all(self):

@@ -82,11 +82,11 @@ async def test_iam_and_sts_use_their_own_endpoint_and_region(node, aws, monkeypa
     monkeypatch.setenv("AWS_REGION", "eu-west-3")
     await node.request("update", "aws/roles/session", credential_type="session_token")
     await node.request("read", "aws/creds/session")
-    assert "/eu-west-3/sts/" in aws.asked[-1].headers["Authorization"]
+    assert "/eu-west-3/sts/" in aws.requests[-1].headers["Authorization"]
     await node.request("update", "aws/config/root", iam_endpoint=aws.address, region="eu-west-1", **KEYS)
     await node.request("update", "aws/roles/user", credential_type="iam_user")
     response = await node.request("read", "aws/creds/user")
-    assert "/us-east-1/iam/" in aws.asked[-1].headers["Authorization"]
+    assert "/us-east-1/iam/" in aws.requests[-1].headers["Authorization"]
     await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
 
 

@@ -44,7 +44,7 @@ def cluster(tmp_path, aws):
     for node in cluster:
         node.environment |= {"AWS_ENDPOINT_URL": aws.address, "HTTPS_PROXY": nowhere}
     try:
-        cluster.found()
+        cluster.bootstrap()
         yield cluster
     finally:
         cluster.close()

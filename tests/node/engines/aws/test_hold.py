@@ -1,7 +1,7 @@
 """On hold after a takeover, no path, task or revocation of this engine changes IAM."""
 
 import pytest
-from support.fakes.strict_aws import keys_of
+from support.fakes.strict_aws import list_access_keys
 from support.harness.hold import activate, try_everything_on_hold
 
 pytestmark = pytest.mark.integration
@@ -13,13 +13,13 @@ async def test_iam_is_unchanged_until_the_activation(node, aws, moto):
     await node.request("update", "aws/roles/app", **role)
     await node.request("update", "aws/static-roles/app", username="held", rotation_period="1h")
     lease = await node.request("read", "aws/creds/app")
-    keys = keys_of(moto, "held")
+    keys = list_access_keys(moto, "held")
     aws.calls.clear()
     rejected = await try_everything_on_hold(node, "aws/", [lease], {"roles/app": role})
     assert aws.calls == []
     assert not {"config/root", "config/lease", "roles/app", "static-creds/app"} & {path for path, _ in rejected}
     await activate(node)
     assert "DeleteUser" in {call["Action"] for call in aws.calls}
-    assert keys_of(moto, "held") != keys
+    assert list_access_keys(moto, "held") != keys
     await node.request("delete", "aws/static-roles/app")
     moto.call("iam", "DeleteUser", UserName="held")

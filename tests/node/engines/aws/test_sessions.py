@@ -27,7 +27,7 @@ async def test_assumed_role_passes_its_parameters_to_sts_and_is_not_renewable(no
     assert error.messages == ("did not supply a role_arn parameter and unable to determine one",)
     error = await node.expect_error("read", "aws/creds/r", role_arn=ARN.format("c"))
     assert "not in allowed role arns" in error.messages[0]
-    aws.begin()
+    aws.reset()
     response = await node.request("update", "aws/sts/r", role_arn=ARN.format("b"), role_session_name="ci", ttl="20m")
     (call,) = aws.calls
     assert {name: call[name] for name in ("RoleArn", "RoleSessionName", "DurationSeconds", "ExternalId")} == {
@@ -44,7 +44,7 @@ async def test_assumed_role_passes_its_parameters_to_sts_and_is_not_renewable(no
     assert isinstance(
         await node.expect_error("update", "sys/leases/renew", lease_id=response.secret.lease_id), BadRequest
     )
-    aws.begin()
+    aws.reset()
     await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert not aws.calls
 
@@ -76,7 +76,7 @@ async def test_wrong_mfa_code_is_a_bad_request(node, aws):
         ("MultiFactorAuthentication failed", BadRequest),
         ("User: a is not authorized", SystemRejected),
     ):
-        aws.begin(n1=f"AccessDenied: {reason}")
+        aws.reset(n1=f"AccessDenied: {reason}")
         assert isinstance(await node.expect_error("read", "aws/creds/r", mfa_code="1"), kind)
 
 
@@ -105,7 +105,7 @@ async def test_sts_rejection_is_reported_with_its_error_code(node, aws):
     needed = {"assumed_role": {"role_arns": ARN.format("a")}, "federation_token": {"policy_arns": READ}}
     for kind in ("assumed_role", "federation_token", "session_token"):
         await node.request("update", f"aws/roles/{kind}", credential_type=kind, **needed.get(kind, {}))
-        aws.begin(n1="PackedPolicyTooLarge")
+        aws.reset(n1="PackedPolicyTooLarge")
         error = await node.expect_error("read", f"aws/creds/{kind}")
         assert isinstance(error, BadRequest)
         assert "PackedPolicyTooLarge: the test wants it" in error.messages[0]
@@ -113,11 +113,11 @@ async def test_sts_rejection_is_reported_with_its_error_code(node, aws):
 
 async def test_a_5xx_from_sts_is_retried(node, aws):
     await write_role(node, "assumed_role", role_arns=ARN.format("a"))
-    aws.begin(n1="before", n2="after")
+    aws.reset(n1="before", n2="after")
     await node.request("read", "aws/creds/r", role_session_name="Ann Lee/ci")
     assert [call["RoleSessionName"] for call in aws.calls] == ["Ann_Lee_ci"] * 3
     await node.request("update", "aws/config/root", max_retries=1)
-    aws.begin(n1="before", n2="before")
+    aws.reset(n1="before", n2="before")
     assert isinstance(await node.expect_error("read", "aws/creds/r"), SystemUnreachable)
     assert len(aws.calls) == 2
 
@@ -128,7 +128,7 @@ async def test_fallback_endpoints_are_tried_in_turn(node, aws):
     await node.request("update", "aws/config/root", sts_endpoint=closed, sts_region="eu-west-1", **fallbacks)
     await write_role(node, "session_token")
     await node.request("read", "aws/creds/r")
-    assert "/eu-west-3/sts/" in aws.asked[-1].headers["Authorization"]
+    assert "/eu-west-3/sts/" in aws.requests[-1].headers["Authorization"]
 
 
 async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, moto):

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fakes.strict_aws import keys_of, task_done
+from support.fakes.strict_aws import list_access_keys, run_due_task
 
 from strongroom_node.engines.aws import static_roles
 from strongroom_node.engines.aws.static_roles import select_surplus_keys
@@ -40,41 +40,41 @@ async def test_access_key_stays_valid_until_the_second_rotation(node, moto):
     assert response.data == {"name": "app", "username": "app", "rotation_period": 3600, "keys": 2}
     first = await read_credentials(node)
     assert first["expiration"] == "2023-11-14T23:13:20Z"
-    assert keys_of(moto, "app") == [first["access_key"]]
-    await task_done(node, "rotate", "app", 3601)
+    assert list_access_keys(moto, "app") == [first["access_key"]]
+    await run_due_task(node, "rotate", "app", 3601)
     second = await read_credentials(node)
-    assert keys_of(moto, "app") == [first["access_key"], second["access_key"]]
+    assert list_access_keys(moto, "app") == [first["access_key"], second["access_key"]]
     assert second["secret_key"] != first["secret_key"]
-    await task_done(node, "rotate", "app", 3601)
-    assert keys_of(moto, "app") == [second["access_key"], (await read_credentials(node))["access_key"]]
+    await run_due_task(node, "rotate", "app", 3601)
+    assert list_access_keys(moto, "app") == [second["access_key"], (await read_credentials(node))["access_key"]]
     await node.request("delete", "aws/static-roles/app")
-    assert keys_of(moto, "app") == []
+    assert list_access_keys(moto, "app") == []
     assert isinstance(await node.expect_error("read", "aws/static-creds/app"), NotFound)
 
 
 async def test_rotation_with_keys_1_deletes_the_previous_key(node, moto):
     await write_role(node, keys=1)
     first = await read_credentials(node)
-    await task_done(node, "rotate", "app", 3601)
-    assert keys_of(moto, "app") == [(await read_credentials(node))["access_key"]] != [first["access_key"]]
+    await run_due_task(node, "rotate", "app", 3601)
+    assert list_access_keys(moto, "app") == [(await read_credentials(node))["access_key"]] != [first["access_key"]]
 
 
 async def test_concurrent_rotations_leave_one_valid_key(node, aws, moto, monkeypatch):
     """The rotation task can start while a request still waits for its new key to propagate."""
     monkeypatch.setattr(aws_rotation, "KEY_POLL_SECONDS", 0.5)
-    aws.begin(n4="InvalidClientTokenId", n9="InvalidClientTokenId")
+    aws.reset(n4="InvalidClientTokenId", n9="InvalidClientTokenId")
     first = asyncio.create_task(write_role(node, keys=1))
     while "GetCallerIdentity" not in aws.actions:
         await asyncio.sleep(0.01)
     await asyncio.gather(first, write_role(node, keys=1))
-    assert keys_of(moto, "app") == [(await read_credentials(node))["access_key"]]
+    assert list_access_keys(moto, "app") == [(await read_credentials(node))["access_key"]]
 
 
 async def test_role_deleted_during_a_rotation_leaves_no_key(node, aws, moto, monkeypatch):
     monkeypatch.setattr(aws_rotation, "KEY_POLL_SECONDS", 0.1)
     await write_role(node)
-    aws.begin(n3="InvalidClientTokenId")
-    rotation = asyncio.create_task(task_done(node, "rotate", "app", 3601))
+    aws.reset(n3="InvalidClientTokenId")
+    rotation = asyncio.create_task(run_due_task(node, "rotate", "app", 3601))
     delete_key = static_roles._delete_key
 
     async def delete_after_rotation(*key):
@@ -85,13 +85,13 @@ async def test_role_deleted_during_a_rotation_leaves_no_key(node, aws, moto, mon
         await asyncio.sleep(0.01)
     monkeypatch.setattr(static_roles, "_delete_key", delete_after_rotation)
     await node.request("delete", "aws/static-roles/app")
-    assert keys_of(moto, "app") == []
+    assert list_access_keys(moto, "app") == []
 
 
 async def test_changed_rotation_period_counts_from_the_last_rotation(node, aws):
     await write_role(node)
     node.time += 600
-    aws.begin()
+    aws.reset()
     await write_role(node, rotation_period="30m")
     assert not aws.calls
     system = node.core.components.router.find("aws/").engine.system
@@ -100,23 +100,23 @@ async def test_changed_rotation_period_counts_from_the_last_rotation(node, aws):
 
 @pytest.mark.parametrize("failure_point", ["before", "after"])
 async def test_key_from_an_interrupted_rotation_is_replaced(node, aws, moto, failure_point):
-    aws.begin(n3=failure_point)
+    aws.reset(n3=failure_point)
     with pytest.raises(SystemUnreachable):
         await write_role(node)
     assert isinstance(await node.expect_error("read", "aws/static-creds/app"), Unavailable)
-    await task_done(node, "rotate", "app")
+    await run_due_task(node, "rotate", "app")
     current = (await read_credentials(node))["access_key"]
-    assert current in keys_of(moto, "app")
-    await task_done(node, "rotate", "app", 3601)
-    assert keys_of(moto, "app") == [current, (await read_credentials(node))["access_key"]]
+    assert current in list_access_keys(moto, "app")
+    await run_due_task(node, "rotate", "app", 3601)
+    assert list_access_keys(moto, "app") == [current, (await read_credentials(node))["access_key"]]
 
 
 async def test_new_key_is_stored_even_if_sts_cannot_verify_it(node, aws, moto):
     """AWS returns a secret key only once, and STS can be permanently unreachable while IAM works."""
-    aws.begin(n4="before")
+    aws.reset(n4="before")
     await write_role(node)
     assert aws.actions[3] == "GetCallerIdentity"
-    assert keys_of(moto, "app") == [(await read_credentials(node))["access_key"]]
+    assert list_access_keys(moto, "app") == [(await read_credentials(node))["access_key"]]
 
 
 async def test_rejected_write_leaves_no_static_role(node, aws):
@@ -128,7 +128,7 @@ async def test_rejected_write_leaves_no_static_role(node, aws):
     ):
         with pytest.raises(BadRequest, match=reason):
             await write_role(node, **fields)
-    aws.begin(n3="LimitExceeded")
+    aws.reset(n3="LimitExceeded")
     with pytest.raises(BadRequest, match="LimitExceeded"):
         await write_role(node)
     assert isinstance(await node.expect_error("read", "aws/static-roles/app"), NotFound)
@@ -147,7 +147,7 @@ async def test_static_role_rejects_the_user_of_another_role_or_of_the_root_confi
     await node.request("update", "aws/config/root", **root_keys)
     with pytest.raises(BadRequest, match="app is the user of config/root"):
         await write_role(node)
-    assert keys_of(moto, "app") == [root_keys["access_key"]]
+    assert list_access_keys(moto, "app") == [root_keys["access_key"]]
     assert isinstance(await node.expect_error("read", "aws/static-roles/app"), NotFound)
 
 
@@ -164,7 +164,7 @@ def test_excess_keys_are_deleted_before_a_new_key_is_created_except_the_current_
 async def test_static_role_in_another_account_is_rejected(node, moto):
     with pytest.raises(BadRequest, match="assume_role_arn"):
         await write_role(node, assume_role_arn="arn:aws:iam::210987654321:role/rotation")
-    assert not keys_of(moto, "app")
+    assert not list_access_keys(moto, "app")
 
 
 async def test_key_that_is_dated_in_the_future_is_rotated(node):

@@ -63,7 +63,7 @@ async def test_iam_user_is_created_with_its_lease_and_deleted_on_revocation(node
     assert aws.calls[2]["PolicyDocument"] == json.dumps(json.loads(POLICY), separators=(",", ":"))
     assert aws.calls[0]["Tags.member.1.Value"] == "a"
     assert (response.secret.ttl, response.secret.renewable, response.data["security_token"]) == (2764800, True, None)
-    aws.begin()
+    aws.reset()
     await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert list_write_actions(aws) == DELETE_ACTIONS
 
@@ -82,7 +82,7 @@ async def test_renewals_follow_config_lease(node):
 async def test_user_is_deleted_if_creation_is_interrupted_at_any_call(node, aws, moto):
     await node.request("update", "aws/config/root", max_retries=0)
     for number, failure_point in itertools.product(range(1, 6), ("before", "after")):
-        aws.begin(**{f"n{number}": failure_point})
+        aws.reset(**{f"n{number}": failure_point})
         assert isinstance(await node.expect_error("read", "aws/creds/s3"), SystemUnreachable)
         assert aws.actions == CREATE_ACTIONS[:number]
         assert len(list_users(moto)) == (number > 1 or failure_point == "after")
@@ -94,19 +94,19 @@ async def test_user_is_deleted_if_creation_is_interrupted_at_any_call(node, aws,
         node.time += 601
         await revoke_all(node)
         assert not list_users(moto)
-        aws.begin()
+        aws.reset()
         await revoke_all(node)
         assert not aws.calls
 
 
 async def test_user_is_deleted_immediately_if_aws_rejects_a_creation_step(node, aws, moto):
     for number, action in enumerate(CREATE_ACTIONS, 1):
-        aws.begin(**{f"n{number}": "LimitExceeded"})
+        aws.reset(**{f"n{number}": "LimitExceeded"})
         error = await node.expect_error("read", "aws/creds/s3")
         assert isinstance(error, BadRequest)
         assert error.messages[0].startswith(f"AWS rejected {action}: LimitExceeded: the test wants it")
         assert not list_users(moto)
-        aws.begin()
+        aws.reset()
         await revoke_all(node)
         assert not aws.calls
 
@@ -127,7 +127,7 @@ async def test_revocation_fails_while_the_new_user_has_not_propagated(node, aws,
     response = await node.request("read", "aws/creds/s3")
     (user,) = list_users(moto)
     missing = {f"n{number}": "NoSuchEntity" for number in range(1, 6)}
-    aws.begin(**missing)
+    aws.reset(**missing)
     error = await node.expect_error("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert "may not have propagated" in error.messages[0]
     assert list_users(moto) == [user]
@@ -138,7 +138,7 @@ async def test_revocation_fails_while_the_new_user_has_not_propagated(node, aws,
 async def test_creation_retries_until_the_new_user_has_propagated(node, aws, monkeypatch):
     monkeypatch.setattr(users, "PROPAGATION_BACKOFF", Backoff(0))
     monkeypatch.setattr(users, "PROPAGATION_RETRIES_MAX", 2)
-    aws.begin(n2="NoSuchEntity", n4="NoSuchEntity", n5="NoSuchEntity")
+    aws.reset(n2="NoSuchEntity", n4="NoSuchEntity", n5="NoSuchEntity")
     await node.request("read", "aws/creds/s3")
     assert aws.actions == [CREATE_ACTIONS[0], *[CREATE_ACTIONS[1]] * 2, *[CREATE_ACTIONS[2]] * 3, *CREATE_ACTIONS[3:]]
     await revoke_all(node)
@@ -165,10 +165,10 @@ async def test_revocation_reads_every_page(node, aws, moto):
 
 
 async def test_a_5xx_is_retried_unless_the_call_creates_something(node, aws):
-    aws.begin(n2="after", n4="before")
+    aws.reset(n2="after", n4="before")
     await node.request("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser", *["AttachUserPolicy"] * 2, *["PutUserPolicy"] * 2, *CREATE_ACTIONS[3:]]
-    aws.begin(n5="after")
+    aws.reset(n5="after")
     assert isinstance(await node.expect_error("read", "aws/creds/s3"), SystemUnreachable)
     assert aws.actions == CREATE_ACTIONS
     node.time += 61
@@ -189,11 +189,11 @@ async def test_constant_username_template_works_for_sessions_but_not_for_users(n
 
 
 async def test_throttled_calls_are_retried_up_to_max_retries(node, aws):
-    aws.begin(n1="Throttling", n2="Throttling", n5="Throttling")
+    aws.reset(n1="Throttling", n2="Throttling", n5="Throttling")
     await node.request("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser"] * 3 + ["AttachUserPolicy"] + ["PutUserPolicy"] * 2 + CREATE_ACTIONS[3:]
     await node.request("update", "aws/config/root", access_key="AKIA", secret_key="s", max_retries=0)
-    aws.begin(n1="Throttling")
+    aws.reset(n1="Throttling")
     assert isinstance(await node.expect_error("read", "aws/creds/s3"), SystemUnreachable)
     node.time += 61
     await revoke_all(node)
@@ -202,7 +202,7 @@ async def test_throttled_calls_are_retried_up_to_max_retries(node, aws):
 
 
 async def test_access_denied_is_reported_in_the_error_and_the_connection_state(node, aws):
-    aws.begin(n1="AccessDenied")
+    aws.reset(n1="AccessDenied")
     error = await node.expect_error("read", "aws/creds/s3")
     assert isinstance(error, SystemRejected)
     assert error.messages[0].startswith("AWS rejected CreateUser: AccessDenied: the test wants it")

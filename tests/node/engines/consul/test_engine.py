@@ -3,7 +3,7 @@
 import pytest
 from support.fakes.vault import running_fake
 from support.harness.node import running_node
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.engines.consul import credentials
 from strongroom_node.sdk.errors import SystemUnreachable
@@ -57,17 +57,17 @@ async def test_revocation_completes_only_on_a_genuine_consul_response(node, monk
     with running_fake() as fake:
         await node.request("update", "consul/config/access", "root", {"address": fake.address, "token": "marked-token"})
         await node.request("update", "consul/roles/app", consul_policies="a")
-        fake.answer("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Policies": [{"Name": "a"}]})
+        fake.add_response("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Policies": [{"Name": "a"}]})
         revocation = {"lease_id": (await node.request("read", "consul/creds/app")).secret.lease_id, "sync": True}
         for status, body in ((200, b"<html>"), (404, b"not found"), (403, b"denied: marked-token")):
-            fake.answers.clear()
-            fake.answer("DELETE", "acl/token/id", body, status)
+            fake.responses.clear()
+            fake.add_response("DELETE", "acl/token/id", body, status)
             assert "marked-token" not in str(await node.expect_error("update", "sys/leases/revoke", **revocation))
-        fake.answers.clear()
-        fake.answer("DELETE", "acl/token/id", b"Cannot find token to delete", 404)
-        fake.answer("GET", "acl/token/self", {"AccessorID": "own"})
+        fake.responses.clear()
+        fake.add_response("DELETE", "acl/token/id", b"Cannot find token to delete", 404)
+        fake.add_response("GET", "acl/token/self", {"AccessorID": "own"})
         await node.request("update", "sys/leases/revoke", **revocation)
-        fake.answer("PUT", "acl/token", b"No cluster leader", 500)
+        fake.add_response("PUT", "acl/token", b"No cluster leader", 500)
         assert isinstance(await node.expect_error("read", "consul/creds/app"), SystemUnreachable)
 
 
@@ -79,7 +79,7 @@ async def test_a_placeholder_certificate_is_stored_unless_it_would_replace_a_val
         assert field in warning
     await node.request("update", "consul/roles/app", consul_policies="a")
     assert field in str(await node.expect_error("read", "consul/creds/app"))
-    await node.request("update", "consul/config/access", "root", {**config, "ca_cert": Authority().pem})
+    await node.request("update", "consul/config/access", "root", {**config, "ca_cert": SampleCA().pem})
     assert "not replaced" in str(
         await node.expect_error("update", "consul/config/access", "root", {**config, field: "x"})
     )

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.node import running_node
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 
 from strongroom_node.engines.database.plugins.connection_url import parse_mysql_dsn, parse_postgresql_url
@@ -146,7 +146,7 @@ def test_password_placeholder_is_accepted_in_keyword_and_mysql_dsns():
 
 
 async def test_config_read_returns_the_client_certificate_without_its_key():
-    issued = Authority().issue()
+    issued = SampleCA().issue()
     fields = {"plugin_name": "mysql-database-plugin", "connection_url": "root@tcp(one)/", "verify_connection": False}
     async with running_node() as node:
         await node.request("update", "sys/mounts/database", type="database")

@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.plugins.postgresql import PostgreSQLSession
@@ -55,7 +55,7 @@ async def test_intent_is_discarded_if_the_transaction_cannot_begin(node, monkeyp
 async def test_unparsable_stored_url_can_be_replaced():
     clock = FakeClock()
     store = await open_memory(clock)
-    mounted = Mounted(store, ENGINE, a_mount("database"), clock)
+    mounted = Mounted(store, ENGINE, build_mount("database"), clock)
     config = {"plugin_name": "mysql-database-plugin", "connection_url": "root@/app", "verify_connection": False}
     with mounted.view.transaction() as tx:
         CONFIGS.put(tx, "my", None, Config(plugin_name="mysql-database-plugin", connection_url="?"))

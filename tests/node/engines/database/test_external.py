@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.engines.database.external import messages
 from strongroom_node.engines.database.external.details import describe_details, redact_error
@@ -183,7 +183,7 @@ async def test_stored_password_is_not_sent_to_another_plugin_or_under_hide_root_
 async def test_role_needs_a_credential_type_that_the_plugin_reports_and_hides_its_ca_key(node):
     role = {"db_name": "one", "credential_type": "rsa_private_key"}
     assert "unsupported credential_type" in str(await node.expect_error("update", "db/roles/key", **role))
-    ca, other = Authority("one", now=node.time), Authority("two", now=node.time)
+    ca, other = SampleCA("one", now=node.time), SampleCA("two", now=node.time)
     settings = {"common_name_template": "{{.RoleName}}", "key_type": "ec", "ca_cert": ca.pem}
     role = {"db_name": "one", "credential_type": "client_certificate"}
     wrong_key = settings | {"ca_private_key": other.key_pem}

@@ -8,7 +8,7 @@ import pymysql
 import pytest
 from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.mariadb import MariaDB
 
@@ -134,7 +134,7 @@ async def test_host_bound_user_is_not_created_without_select_on_mysql_user(node,
 
 async def test_tls_ca_makes_tls_mandatory(node, mariadb):
     """MariaDB has no certificate, and MySQL has one from another CA. Neither receives the password."""
-    ca_pem = Authority().pem
+    ca_pem = SampleCA().pem
     error = await node.expect_error("update", "database/config/my", tls_ca=ca_pem, password=ADMIN_PASSWORD)
     assert ("the server has no TLS" if isinstance(mariadb, MariaDB) else "is not trusted") in str(error)
 

@@ -25,9 +25,9 @@ def encode_packet(number: int, payload: bytes) -> bytes:
 @pytest.fixture
 def server():
     """Run the fake server with a certificate for `db.test`, and yield its port and CA certificate."""
-    authority = trustme.CA()
+    ca = trustme.CA()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert("db.test").configure_cert(context)
+    ca.issue_cert("db.test").configure_cert(context)
 
     listener = socket.create_server(("127.0.0.1", 0))
 
@@ -45,7 +45,7 @@ def server():
 
     thread = threading.Thread(target=serve)
     thread.start()
-    yield listener.getsockname()[1], authority.cert_pem.bytes().decode()
+    yield listener.getsockname()[1], ca.cert_pem.bytes().decode()
     thread.join()
     listener.close()
 

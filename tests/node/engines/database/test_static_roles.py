@@ -7,7 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 from support.harness.clocks import FakeClock
 from support.harness.due_work import revoke_all_due
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.database import Database
@@ -258,7 +258,7 @@ async def test_role_write_preserves_the_pending_password_of_a_concurrent_rotatio
     """The database may already have the pending password, which would otherwise be lost."""
     clock = FakeClock()
     store = await open_memory(clock)
-    mounted = Mounted(store, ENGINE, a_mount("database"), clock)
+    mounted = Mounted(store, ENGINE, build_mount("database"), clock)
     config = {"plugin_name": "mysql-database-plugin", "connection_url": "root@/app", "allowed_roles": "*"}
     await mounted.request("update", "config/my", {**config, "verify_connection": False})
     role = StaticRole(

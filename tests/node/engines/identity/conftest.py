@@ -2,14 +2,14 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.identity.store import IdentityStore
 
-USERPASS = a_mount("userpass", is_auth=True)
-LDAP = a_mount("ldap", is_auth=True)
-KV = a_mount("kv")
+USERPASS = build_mount("userpass", is_auth=True)
+LDAP = build_mount("ldap", is_auth=True)
+KV = build_mount("kv")
 
 
 @pytest.fixture
@@ -18,5 +18,5 @@ async def identity():
     store = await open_memory(clock)
     mounts = {mount.accessor: mount for mount in (USERPASS, LDAP, KV)}
     kind = declare_identity_engine(IdentityStore(store.barrier, clock), mounts.get, lambda: ["userpass", "ldap"])
-    yield Mounted(store, kind, a_mount("identity"), clock)
+    yield Mounted(store, kind, build_mount("identity"), clock)
     await store.close()

@@ -3,14 +3,14 @@
 import asyncio
 
 import pytest
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.engines.identity import group as group_paths
 from strongroom_node.sdk.errors import BadRequest
 
-USERPASS = a_mount("userpass", is_auth=True)
-LDAP = a_mount("ldap", is_auth=True)
-KV = a_mount("kv")
+USERPASS = build_mount("userpass", is_auth=True)
+LDAP = build_mount("ldap", is_auth=True)
+KV = build_mount("kv")
 UNKNOWN_ID = "11111111-2222-3333-4444-555555555555"
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.kv import ENGINE
 
@@ -21,9 +21,9 @@ async def store(clock):
 
 @pytest.fixture
 def v1(store, clock) -> Mounted:
-    return Mounted(store, ENGINE, a_mount("kv", options={"version": "1"}), clock)
+    return Mounted(store, ENGINE, build_mount("kv", options={"version": "1"}), clock)
 
 
 @pytest.fixture
 def v2(store, clock) -> Mounted:
-    return Mounted(store, ENGINE, a_mount("kv", options={"version": "2"}), clock)
+    return Mounted(store, ENGINE, build_mount("kv", options={"version": "2"}), clock)

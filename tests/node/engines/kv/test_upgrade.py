@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.harness.mounted import Mounted, a_mount
+from support.harness.mounted import Mounted, build_mount
 
 from strongroom_node.engines.kv import ENGINE, upgrade
 from strongroom_node.sdk.errors import BadRequest
@@ -11,7 +11,7 @@ from strongroom_node.sdk.request import Operation, Request
 
 
 def remount_as_v2(v1):
-    return Mounted(v1.store, ENGINE, a_mount("kv", options={"version": "2"}), v1.clock)
+    return Mounted(v1.store, ENGINE, build_mount("kv", options={"version": "2"}), v1.clock)
 
 
 async def test_old_secrets_become_version_1(v1):
@@ -78,4 +78,4 @@ async def test_the_longest_path_of_version_1_fits_version_2(v1):
 @pytest.mark.parametrize("version", ["3", "0", "two"])
 def test_unknown_kv_version_is_rejected(version):
     with pytest.raises(BadRequest, match="version"):
-        ENGINE.prepare(a_mount("kv", options={"version": version}))
+        ENGINE.prepare(build_mount("kv", options={"version": version}))

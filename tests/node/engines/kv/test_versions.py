@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.kv import ENGINE
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -195,7 +195,7 @@ STEPS = st.lists(
 async def _run_steps(steps):  # one branch per step of the model
     clock = FakeClock()
     store = await open_memory(clock)
-    v2 = Mounted(store, ENGINE, a_mount("kv", options={"version": "2"}), clock)
+    v2 = Mounted(store, ENGINE, build_mount("kv", options={"version": "2"}), clock)
     model, exists = Model(), False
     for action, value in steps:
         now = clock()

@@ -5,7 +5,7 @@ from support.fakes.nomad import FakeNomad
 from support.fakes.vault import running_fake
 from support.harness.hold import try_everything_on_hold
 from support.harness.polling import wait_until
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.servers.nomad import Nomad
 from support.suites.nomad_suite import REVOKE_ALL, NomadSuite, configure
 
@@ -39,9 +39,9 @@ class TestFakeNomad(NomadSuite):
     )
     async def test_revocation_fails_on_a_response_that_is_not_from_nomad(self, node, fake, status, body):
         await configure(node, address=fake.address, token="marked-token")
-        fake.answer("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Name": "n"})
+        fake.add_response("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Name": "n"})
         await node.request("read", "nomad/creds/app")
-        fake.answer("DELETE", "acl/token/id", body, status)
+        fake.add_response("DELETE", "acl/token/id", body, status)
         assert "marked-token" not in str(await node.expect_error("update", REVOKE_ALL, sync=True))
 
     async def test_acls_are_not_bootstrapped_and_no_token_is_created_on_hold(self, node, fake):
@@ -79,7 +79,7 @@ class TestFakeNomad(NomadSuite):
 
     async def test_invalid_settings_are_rejected(self, node, fake):
         access = {"address": fake.address, "token": "t"}
-        await configure(node, **access, ca_cert=Authority().pem)
+        await configure(node, **access, ca_cert=SampleCA().pem)
         for path, fields, message in (
             ("config/access", {**access, "address": ""}, "address must be"),
             ("config/access", {**access, "address": "unix:///nomad.sock"}, "address must be"),

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 from support.samples.pki import set_up_mount
 
 from strongroom_node.engines.pki import ENGINE
@@ -13,18 +13,18 @@ async def pki():
     """Mount the engine without an issuer."""
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Mounted(store, ENGINE, a_mount("pki"), clock)
+    yield Mounted(store, ENGINE, build_mount("pki"), clock)
     await store.close()
 
 
 @pytest.fixture
 def hierarchy():
-    """Select the kind of issuer for `authority`. A module overrides this to run with each of `HIERARCHIES`."""
+    """Select the kind of issuer for `ca_mount`. A module overrides this to run with each of `HIERARCHIES`."""
     return "root"
 
 
 @pytest.fixture
-async def authority(pki, hierarchy):
+async def ca_mount(pki, hierarchy):
     """Mount the engine with a default issuer."""
     await set_up_mount(pki, hierarchy)
     return pki

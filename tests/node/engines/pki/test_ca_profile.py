@@ -6,7 +6,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import padding
 from support.harness.node import running_node
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.samples.csrs import build_csr, extension_of, load_issued
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -52,37 +52,37 @@ async def sign(pki, csr=None, **fields):
         "issuer/default/sign-intermediate",
     ],
 )
-async def test_every_name_constraint_field_is_honoured(authority, path):
-    response = await authority.request("update", path, {**CA, **CONSTRAINT_FIELDS, "csr": build_csr()})
+async def test_every_name_constraint_field_is_honoured(ca_mount, path):
+    response = await ca_mount.request("update", path, {**CA, **CONSTRAINT_FIELDS, "csr": build_csr()})
     extension = load_issued(response).extensions.get_extension_for_class(x509.NameConstraints)
     assert (extension.critical, extension.value) == (True, CONSTRAINTS)
 
 
 @pytest.mark.parametrize("path", ["intermediate/generate/internal", "intermediate/cross-sign"])
-async def test_the_constraints_of_a_csr_reach_the_certificate(authority, path):
+async def test_the_constraints_of_a_csr_reach_the_certificate(ca_mount, path):
     fields = {**CA, **CONSTRAINT_FIELDS, "max_path_length": 2, "key_usage": "DigitalSignature,CertSign"}
-    csr = (await authority.body("update", path, fields))["csr"]
+    csr = (await ca_mount.body("update", path, fields))["csr"]
     assert x509.load_pem_x509_csr(csr.encode()).is_signature_valid
-    certificate = load_issued(await sign(authority, csr, use_csr_values=True, max_path_length=5))
+    certificate = load_issued(await sign(ca_mount, csr, use_csr_values=True, max_path_length=5))
     assert extension_of(certificate, x509.NameConstraints) == CONSTRAINTS
     assert extension_of(certificate, x509.BasicConstraints).path_length == 2
     usage = extension_of(certificate, x509.KeyUsage)
     assert (usage.digital_signature, usage.key_cert_sign, usage.crl_sign) == (True, True, False)
-    assert any("were not copied" in warning for warning in (await sign(authority, csr)).warnings)
+    assert any("were not copied" in warning for warning in (await sign(ca_mount, csr)).warnings)
 
 
-async def test_constraints_of_the_request_and_of_the_csr_both_apply(authority):
+async def test_constraints_of_the_request_and_of_the_csr_both_apply(ca_mount):
     csr = build_csr(extensions=[CONSTRAINTS])
     fields = {"permitted_dns_domains": "a.shop.test,test.example,b.test", "permitted_ip_ranges": "0.0.0.0/0"}
     fields |= {"permitted_email_addresses": "ann@shop.test,ann@a.shop.test", "excluded_dns_domains": "x.b.test"}
-    combined = extension_of(load_issued(await sign(authority, csr, use_csr_values=True, **fields)), type(CONSTRAINTS))
+    combined = extension_of(load_issued(await sign(ca_mount, csr, use_csr_values=True, **fields)), type(CONSTRAINTS))
     assert set(combined.permitted_subtrees) == {
         *(DNS("a.shop.test"), DNS(".b.test"), parse_network("10.0.0.0/8"), EMAIL("ann@shop.test"), URI(".shop.test"))
     }
     assert set(combined.excluded_subtrees) == {DNS("x.b.test"), *CONSTRAINTS.excluded_subtrees}
     for disjoint in ({"permitted_dns_domains": "myshop.test"}, {"permitted_ip_ranges": "11.0.0.0/8"}):
         with pytest.raises(BadRequest, match="nothing in common"):
-            await sign(authority, csr, use_csr_values=True, **disjoint)
+            await sign(ca_mount, csr, use_csr_values=True, **disjoint)
 
 
 @pytest.mark.parametrize(
@@ -122,14 +122,14 @@ async def test_an_intermediate_expires_with_its_issuer_at_the_latest(pki):
         await sign(pki, ttl="200h")
 
 
-async def test_skid_sets_the_key_identifier_and_cross_signing_keeps_it(authority):
-    certificate = load_issued(await sign(authority, skid="01:02-03 04"))
+async def test_skid_sets_the_key_identifier_and_cross_signing_keeps_it(ca_mount):
+    certificate = load_issued(await sign(ca_mount, skid="01:02-03 04"))
     assert extension_of(certificate, x509.SubjectKeyIdentifier).digest == b"\1\2\3\4"
     with pytest.raises(BadRequest, match="SKID"):
-        await sign(authority, skid="xy")
-    csr = (await authority.body("update", "intermediate/cross-sign", {"common_name": "Test Root"}))["csr"]
-    root = (await sign(authority, csr, skid="0506", **CONSTRAINT_FIELDS)).data["certificate"]
-    crossed = load_issued(await authority.request("update", "root/sign-self-issued", {"certificate": root}))
+        await sign(ca_mount, skid="xy")
+    csr = (await ca_mount.body("update", "intermediate/cross-sign", {"common_name": "Test Root"}))["csr"]
+    root = (await sign(ca_mount, csr, skid="0506", **CONSTRAINT_FIELDS)).data["certificate"]
+    crossed = load_issued(await ca_mount.request("update", "root/sign-self-issued", {"certificate": root}))
     assert extension_of(crossed, x509.SubjectKeyIdentifier).digest == b"\5\6"
     assert extension_of(crossed, x509.NameConstraints) == CONSTRAINTS
 
@@ -146,7 +146,7 @@ async def test_a_root_gets_its_key_usage_and_pss(pki):
 
 
 async def test_a_renewed_ca_keeps_its_subject_byte_for_byte(pki):
-    existing = Authority("Existing CA")  # a UTF8String, as earlier releases wrote it
+    existing = SampleCA("Existing CA")  # a UTF8String, as earlier releases wrote it
     await pki.request("update", "config/ca", {"pem_bundle": f"{existing.pem}\n{existing.key_pem}"})
     expected, fields = existing.certificate.subject.public_bytes(), {"common_name": "Existing CA", "ttl": "1h"}
     assert load_issued(await pki.request("update", "root/generate/existing", fields)).subject.public_bytes() == expected
@@ -158,11 +158,11 @@ async def test_a_renewed_ca_keeps_its_subject_byte_for_byte(pki):
 
 
 @pytest.mark.parametrize("exported", ["exported", "internal"])
-async def test_cross_sign_always_uses_the_existing_key(authority, exported):
-    keys = (await authority.body("list", "keys"))["keys"]
-    data = await authority.body("update", "intermediate/cross-sign", {**CA, "exported": exported})
+async def test_cross_sign_always_uses_the_existing_key(ca_mount, exported):
+    keys = (await ca_mount.body("list", "keys"))["keys"]
+    data = await ca_mount.body("update", "intermediate/cross-sign", {**CA, "exported": exported})
     assert (set(data), [data["key_id"]]) == ({"csr", "key_id"}, keys)
-    assert (await authority.body("list", "keys"))["keys"] == keys
+    assert (await ca_mount.body("list", "keys"))["keys"] == keys
 
 
 async def test_a_role_in_the_body_of_sign_verbatim_needs_the_policy_of_its_path():

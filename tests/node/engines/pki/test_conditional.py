@@ -34,8 +34,8 @@ async def test_unchanged_file_returns_304_for_if_modified_since():
         assert await fetch("ca", times["ca"]) == (304, times["ca"])
 
 
-async def test_last_modified_cache_is_bounded(authority, monkeypatch):
+async def test_last_modified_cache_is_bounded(ca_mount, monkeypatch):
     monkeypatch.setattr(conditional, "CACHE_ENTRIES_MAX", 2)
     for path in ("ca", "ca/pem", "crl", "crl/pem"):
-        assert (await authority.request("read", path)).raw.status == 200
-        assert len(authority.engine.files) <= 2
+        assert (await ca_mount.request("read", path)).raw.status == 200
+        assert len(ca_mount.engine.files) <= 2

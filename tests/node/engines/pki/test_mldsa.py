@@ -6,7 +6,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509 import ocsp
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.pki import ENGINE
 from strongroom_node.engines.pki.x509 import der
@@ -64,15 +64,15 @@ async def test_key_with_its_seed_and_expanded_form_is_imported(pki):
     assert load(root).public_key() == key.public_key()
 
 
-async def test_role_rejects_a_csr_with_a_smaller_parameter_set(authority):
-    await authority.request("update", "roles/r", {**ROLE, "key_bits": 65})
-    await authority.request("update", "sign/r", {"csr": build_csr(87).public_bytes(Encoding.PEM).decode()})
+async def test_role_rejects_a_csr_with_a_smaller_parameter_set(ca_mount):
+    await ca_mount.request("update", "roles/r", {**ROLE, "key_bits": 65})
+    await ca_mount.request("update", "sign/r", {"csr": build_csr(87).public_bytes(Encoding.PEM).decode()})
     with pytest.raises(BadRequest, match="minimum of a 65-bit key, but CSR's key is 44 bits"):
-        await authority.request("update", "sign/r", {"csr": build_csr(44).public_bytes(Encoding.PEM).decode()})
+        await ca_mount.request("update", "sign/r", {"csr": build_csr(44).public_bytes(Encoding.PEM).decode()})
 
 
 @pytest.mark.parametrize("fault", ["signature", "parameter set"])
-async def test_csr_with_a_wrong_signature_is_rejected(authority, fault):
+async def test_csr_with_a_wrong_signature_is_rejected(ca_mount, fault):
     csr = build_csr(44)
     oid = MLDSA_OIDS[65 if fault == "parameter set" else 44]
     signature = build_csr(44).signature if fault == "signature" else csr.signature
@@ -80,14 +80,14 @@ async def test_csr_with_a_wrong_signature_is_rejected(authority, fault):
         csr.tbs_certrequest_bytes, der.encode_element(der.SEQUENCE, der.encode_oid(oid)), signature
     )
     with pytest.raises(BadRequest, match="request signature invalid"):
-        await authority.request("update", "sign-verbatim", {"csr": encode_pem("CERTIFICATE REQUEST", forged)})
+        await ca_mount.request("update", "sign-verbatim", {"csr": encode_pem("CERTIFICATE REQUEST", forged)})
 
 
-async def test_role_is_checked_for_its_size_and_key_usage(authority):
+async def test_role_is_checked_for_its_size_and_key_usage(ca_mount):
     with pytest.raises(BadRequest, match="unsupported bit length for ML-DSA key: 2048"):
-        await authority.request("update", "roles/r", {**ROLE, "key_bits": 2048})
-    assert (await authority.request("update", "roles/r", ROLE)).warnings == []
-    (warning,) = (await authority.request("update", "roles/r", {"key_type": "mldsa"})).warnings
+        await ca_mount.request("update", "roles/r", {**ROLE, "key_bits": 2048})
+    assert (await ca_mount.request("update", "roles/r", ROLE)).warnings == []
+    (warning,) = (await ca_mount.request("update", "roles/r", {"key_type": "mldsa"})).warnings
     assert "key_usage=DigitalSignature" in warning
 
 
@@ -95,7 +95,7 @@ async def test_no_key_issuer_or_role_is_stored_while_a_node_is_older(pki, monkey
     root = await pki.body("update", "root/generate/exported", ROOT)
     clock = FakeClock()
     store = await open_memory(clock)
-    mount = Mounted(store, ENGINE, a_mount("pki"), clock)
+    mount = Mounted(store, ENGINE, build_mount("pki"), clock)
     monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
     for path, fields in (
         ("root/generate/internal", ROOT),

@@ -1,12 +1,12 @@
 """Errors for a file name, or the wrong kind of file, in a PEM field."""
 
 import pytest
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.samples.csrs import build_csr
 
 from strongroom_node.sdk.errors import BadRequest
 
-OTHER, CSR = Authority(), build_csr()
+OTHER, CSR = SampleCA(), build_csr()
 CSR_FIELDS = [("sign/r", "csr"), ("sign-verbatim", "csr"), ("root/sign-intermediate", "csr")]
 CERTIFICATE_FIELDS = [("root/sign-self-issued", "certificate"), ("revoke", "certificate")]
 BUNDLE_FIELDS = [("intermediate/set-signed", "certificate"), ("config/ca", "pem_bundle")]
@@ -16,14 +16,14 @@ ALL_FIELDS = CSR_FIELDS + CERTIFICATE_FIELDS + BUNDLE_FIELDS + KEY_FIELDS + CRL_
 
 
 @pytest.fixture
-async def error_for(authority):
-    await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
-    serial = (await authority.body("update", "issue/r", {"common_name": "a.test"}))["serial_number"]
+async def error_for(ca_mount):
+    await ca_mount.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    serial = (await ca_mount.body("update", "issue/r", {"common_name": "a.test"}))["serial_number"]
 
     async def send(path, field, value):
         others = {"serial_number": serial} if field == "private_key" else {"crl_number": 1}
         with pytest.raises(BadRequest) as error:
-            await authority.request("update", path, {field: value, **others})
+            await ca_mount.request("update", path, {field: value, **others})
         message = " ".join(error.value.messages)
         assert value[-60:-30] not in message or len(value) < 60, "the value may be a secret"
         return message
@@ -58,6 +58,6 @@ async def test_wrong_pem_type_is_reported(error_for, fields, value, message):
         assert message in await error_for(path, field, value)
 
 
-async def test_csr_is_accepted_after_its_key_and_with_any_label(authority):
+async def test_csr_is_accepted_after_its_key_and_with_any_label(ca_mount):
     for text in (f"{OTHER.key_pem}\n{CSR}", *(CSR.replace("CERTIFICATE REQUEST", label) for label in ("CSR", "REQ"))):
-        assert await authority.body("update", "sign-verbatim", {"csr": text, "ttl": "1h"})
+        assert await ca_mount.body("update", "sign-verbatim", {"csr": text, "ttl": "1h"})

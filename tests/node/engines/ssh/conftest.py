@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.ssh import ENGINE
 
@@ -11,5 +11,5 @@ from strongroom_node.engines.ssh import ENGINE
 async def ssh():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Mounted(store, ENGINE, a_mount("ssh"), clock)
+    yield Mounted(store, ENGINE, build_mount("ssh"), clock)
     await store.close()

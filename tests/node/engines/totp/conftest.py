@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.engines.totp import ENGINE
 
@@ -15,5 +15,5 @@ def clock() -> FakeClock:
 @pytest.fixture
 async def totp(clock):
     store = await open_memory(clock)
-    yield Mounted(store, ENGINE, a_mount("totp"), clock)
+    yield Mounted(store, ENGINE, build_mount("totp"), clock)
     await store.close()

@@ -2,7 +2,7 @@
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import a_mount, open_memory
+from support.harness.mounted import build_mount, open_memory
 from support.harness.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE
@@ -22,11 +22,11 @@ async def store(clock):
 
 @pytest.fixture
 def transit(store, clock) -> Transit:
-    return Transit(store, ENGINE, a_mount("transit"), clock)
+    return Transit(store, ENGINE, build_mount("transit"), clock)
 
 
 @pytest.fixture
 def other(store, clock) -> Transit:
     """Mount a second transit engine on the same store."""
-    mount = a_mount("transit")
+    mount = build_mount("transit")
     return Transit(store, ENGINE, type(mount)(uuid="two", path="two/", type="transit", accessor="two"), clock)

@@ -246,7 +246,7 @@ def documents():
     import asyncio
 
     from support.harness.clocks import FakeClock
-    from support.harness.mounted import a_mount, open_memory
+    from support.harness.mounted import build_mount, open_memory
     from support.harness.transit import Transit
 
     from strongroom_node.engines.transit import ENGINE
@@ -254,7 +254,7 @@ def documents():
     async def create_backups():
         clock = FakeClock()
         store = await open_memory(clock)
-        transit = Transit(store, ENGINE, a_mount("transit"), clock)
+        transit = Transit(store, ENGINE, build_mount("transit"), clock)
         backups = []
         for kind in ("aes256-gcm96", "ed25519", "ecdsa-p256", "rsa-2048", "hmac"):
             await transit.key(kind, type=kind, **BACKUP_ALLOWED, **({"key_size": 32} if kind == "hmac" else {}))

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.harness.clocks import FakeClock
-from support.harness.mounted import a_mount, open_memory
+from support.harness.mounted import build_mount, open_memory
 from support.harness.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
@@ -101,7 +101,7 @@ def test_arbitrary_requests_raise_only_request_errors(requests):
     async def test():
         clock = FakeClock()
         store = await open_memory(clock)
-        transit = Transit(store, ENGINE, a_mount("transit"), clock)
+        transit = Transit(store, ENGINE, build_mount("transit"), clock)
         await create_keys(transit)
         for pattern, operation, captured, fields in requests:
             with suppress(RequestError, InputRefused):
@@ -154,7 +154,7 @@ def create_backups():
     async def create():
         clock = FakeClock()
         store = await open_memory(clock)
-        transit = Transit(store, ENGINE, a_mount("transit"), clock)
+        transit = Transit(store, ENGINE, build_mount("transit"), clock)
         by_type = {}
         for kind, shape in SHAPES.items():
             await transit.key("k", type=kind, exportable=True, allow_plaintext_backup=True, **shape)
@@ -190,7 +190,7 @@ async def restore_and_use(document):
     """Restore a backup and, if that succeeds, use the key in every way."""
     clock = FakeClock()
     store = await open_memory(clock)
-    transit = Transit(store, ENGINE, a_mount("transit"), clock)
+    transit = Transit(store, ENGINE, build_mount("transit"), clock)
     text = base64.b64encode(json.dumps(document).encode()).decode()
     with suppress(RequestError, InputRefused):
         await transit.request("update", "restore/k", {"backup": text})

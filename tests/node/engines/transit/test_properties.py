@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.harness.clocks import FakeClock
-from support.harness.mounted import a_mount, open_memory
+from support.harness.mounted import build_mount, open_memory
 from support.harness.transit import Transit, b64
 
 from strongroom_node.engines.transit import ENGINE
@@ -25,7 +25,7 @@ EXAMPLES = settings(max_examples=40, deadline=None, suppress_health_check=[Healt
 async def mount_transit():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Transit(store, ENGINE, a_mount("transit"), clock)
+    yield Transit(store, ENGINE, build_mount("transit"), clock)
     await store.close()
 
 

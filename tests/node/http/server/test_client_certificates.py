@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
 from support.harness.edge import edge
 from support.samples import keys
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.http.server import client_certificates
 from strongroom_node.http.settings import TLSSettings
@@ -60,7 +60,7 @@ async def test_client_certificate_is_optional_and_any_issuer_is_accepted(tls, is
         else [b""]
     )
     assert [[other.client_certificate, *other.client_chain] for other in others] == [sent, sent]
-    assert session.has_ticket != is_requested, "a resumed session would not know the authorities"
+    assert session.has_ticket != is_requested, "a resumed session would not know the CAs"
 
 
 async def test_oversized_certificate_chain_is_rejected(tls):
@@ -80,7 +80,7 @@ async def test_rsa_key_with_a_huge_exponent_is_rejected(tls, tmp_path):
     public = rsa.RSAPublicNumbers(pow(private, -1, totient), normal_key.p * normal_key.q)
     crt = (private % (normal_key.p - 1), private % (normal_key.q - 1), normal_key.iqmp)
     numbers = rsa.RSAPrivateNumbers(normal_key.p, normal_key.q, private, *crt, public)
-    certificate = Authority(key=numbers.private_key(unsafe_skip_rsa_key_validation=True))
+    certificate = SampleCA(key=numbers.private_key(unsafe_skip_rsa_key_validation=True))
     (tmp_path / "slow.pem").write_text(certificate.pem + certificate.key_pem)
     options = build_client_options()
     options["ssl"].load_cert_chain(tmp_path / "slow.pem")
@@ -102,12 +102,12 @@ async def test_rsa_key_with_a_huge_exponent_is_rejected(tls, tmp_path):
     ids=["P-521", "brainpool", "Ed25519", "DSA", "RSA"],
 )
 def test_only_common_key_types_count_as_cheap_to_verify(generate_key, is_cheap):
-    assert client_certificates.has_cheap_public_key(Authority().issue(key=generate_key()).der) is is_cheap
+    assert client_certificates.has_cheap_public_key(SampleCA().issue(key=generate_key()).der) is is_cheap
 
 
 def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
     """Loading it takes seconds, and the client is not authenticated yet."""
-    der = keys.replace_key(Authority().certificate, keys.DH_PUBLIC)
+    der = keys.replace_key(SampleCA().certificate, keys.DH_PUBLIC)
     loaded = []
     monkeypatch.setattr(x509.Certificate, "public_key", loaded.append)
     assert not client_certificates.has_cheap_public_key(der)
@@ -117,7 +117,7 @@ def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
 def test_unparsable_certificate_does_not_count_as_cheap_to_verify():
     """An exception would propagate into OpenSSL's callback, which usually treats it as acceptance."""
     version_3, version_2 = b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x01"
-    for der in (b"nonsense", Authority().der.replace(version_3, version_2, 1)):
+    for der in (b"nonsense", SampleCA().der.replace(version_3, version_2, 1)):
         assert not client_certificates.has_cheap_public_key(der)
 
 

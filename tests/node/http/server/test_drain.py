@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 import trustme
-from support.harness.edge import Client, Edge, FakeCore, edge, listener_over, message
+from support.harness.edge import Client, Edge, FakeCore, build_listener, edge, message
 
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.http.wire import states
@@ -31,7 +31,7 @@ def transport_settings(request, tmp_path):
 async def test_client_connected_before_the_drain_gets_a_response(transport_settings, dispatch):
     """A load balancer that opens one connection per request causes this during a failover."""
     settings, client_options = transport_settings
-    listener = listener_over(FakeCore(), port=0, **settings)
+    listener = build_listener(FakeCore(), port=0, **settings)
     await listener.start(dispatch)
     node = Edge(listener.responder.core, listener)
     waiting = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(5)]

@@ -7,7 +7,7 @@ from email.utils import parsedate_to_datetime
 from urllib.parse import urlencode
 
 import pytest
-from support.harness.edge import FakeCore, edge, listener_over, message
+from support.harness.edge import FakeCore, build_listener, edge, message
 from support.harness.node import running_node
 
 from strongroom_node.http.settings import CORSSettings
@@ -328,4 +328,4 @@ async def test_drain_of_an_idle_listener_returns_immediately():
 async def test_address_in_use_is_reported_with_the_port():
     async with edge() as node:
         with pytest.raises(OSError, match=str(node.listener.port)):
-            await listener_over(port=node.listener.port).start()
+            await build_listener(port=node.listener.port).start()

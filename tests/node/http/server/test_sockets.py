@@ -7,7 +7,7 @@ import socket
 import stat
 
 import pytest
-from support.harness.edge import Client, FakeCore, edge, listener_over
+from support.harness.edge import Client, FakeCore, build_listener, edge
 
 from strongroom_node.http.server.sockets import bind_tcp
 from strongroom_node.http.settings import ProxyProtocol
@@ -42,7 +42,7 @@ async def test_socket_of_a_running_server_is_not_replaced(tmp_path):
     path = tmp_path / "s"
     async with edge(path=path) as node:
         with pytest.raises(OSError, match="another server"):
-            await listener_over(path=path).start()
+            await build_listener(path=path).start()
         assert await (await node.connect()).is_alive()
 
 
@@ -59,11 +59,11 @@ async def test_socket_file_of_a_successor_is_not_removed(tmp_path):
 async def test_unknown_owner_or_existing_file_prevents_binding(tmp_path, settings):
     path = tmp_path / "s"
     with pytest.raises(OSError, match="unknown"):
-        await listener_over(path=path, **settings).start()
+        await build_listener(path=path, **settings).start()
     assert not path.exists()
     path.write_text("mine")
     with pytest.raises(OSError, match="in use"):
-        await listener_over(path=path).start()
+        await build_listener(path=path).start()
     assert path.read_text() == "mine"
 
 

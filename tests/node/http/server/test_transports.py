@@ -11,7 +11,7 @@ import pytest
 import trustme
 from hypothesis import given
 from hypothesis import strategies as st
-from support.harness.edge import Client, Edge, edge, listener_over, message
+from support.harness.edge import Client, Edge, build_listener, edge, message
 
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
@@ -196,7 +196,7 @@ async def test_tls_shutdown_timeout_equals_the_write_timeout(tls):
 @pytest.mark.integration
 @pytest.mark.parametrize("dispatch", [None, lambda _client, _peer: False])
 async def test_clients_without_a_handshake_use_bounded_descriptors_and_block_no_one(ca, tls, dispatch):
-    listener = listener_over(port=0, tls=tls, connections_max=8, timeouts=Timeouts(tls_handshake=1000))
+    listener = build_listener(port=0, tls=tls, connections_max=8, timeouts=Timeouts(tls_handshake=1000))
     await listener.start(dispatch)
     node = Edge(listener.responder.core, listener)
     before = len(os.listdir("/proc/self/fd"))

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from support.fakes.mfa_services import FakeDuo
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.identity.mfa.gate import SERVICE_ATTEMPTS_MAX, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.records import DuoSettings, Enforcement
@@ -14,7 +14,7 @@ from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.web import WebFailed
 
-LDAP = a_mount("ldap", is_auth=True)
+LDAP = build_mount("ldap", is_auth=True)
 
 
 def build_enforcement(*methods, name="all", **targets):
@@ -105,7 +105,7 @@ async def test_each_enforcement_is_satisfied_by_one_method(validator, user, phon
     with pytest.raises(PermissionDenied, match="enforcement other"):
         await validator.validate([both, other], user, {push: ()})
     await validator.validate([both, other], user, {method: (app.passcode(),)})
-    assert len(duo.asked) == 2
+    assert len(duo.requests) == 2
     with pytest.raises(PermissionDenied, match="failed to find MFA credentials"):
         await validator.validate([both], user, {})
 
@@ -115,10 +115,10 @@ async def test_rejected_pushes_trigger_a_backoff(validator, user, push, duo):
     for _ in range(SERVICE_ATTEMPTS_MAX):
         with pytest.raises(PermissionDenied, match="not confirmed"):
             await validator.validate([build_enforcement(push)], user, {push: ()})
-    request_count = len(duo.asked)
+    request_count = len(duo.requests)
     with pytest.raises(PermissionDenied, match="try again"):
         await validator.validate([build_enforcement(push)], user, {push: ()})
-    assert len(duo.asked) == request_count
+    assert len(duo.requests) == request_count
 
 
 async def test_service_outage_does_not_count_as_a_failed_attempt(validator, user, push, duo):

@@ -6,8 +6,8 @@ import pytest
 import trustme
 from cryptography import x509
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
-from support.samples.certificates import Authority, unknown
+from support.harness.mounted import Mounted, build_mount, open_memory
+from support.samples.certificates import SampleCA, build_unknown_extension
 
 from strongroom_node.auth.aws import ENGINE as AWS
 from strongroom_node.auth.kubernetes.account import load_public_key
@@ -57,7 +57,7 @@ EXTENSION_TWICE = (b"\x55\x1d\x63", b"\x55\x1d\x0e")
 
 def build_corrupt_certificate(corruption):
     """Return a certificate with a defect for which the library raises a specific exception."""
-    der = Authority().issue(extensions=[unknown("2.5.29.99", "x")]).der
+    der = SampleCA().issue(extensions=[build_unknown_extension("2.5.29.99", "x")]).der
     assert der.count(corruption[0]) == 1
     return encode_pem("CERTIFICATE", der.replace(*corruption))
 
@@ -78,14 +78,14 @@ def test_unparsable_certificate_is_rejected(corruption):
 def test_certificate_with_an_unknown_tls_feature_is_rejected():
     feature = x509.UnrecognizedExtension(x509.TLSFeature.oid, bytes.fromhex("3003020101"))
     with pytest.raises(ValueError, match="no certificate"):
-        read_certificates(Authority().issue(extensions=[(feature, False)]).pem)
+        read_certificates(SampleCA().issue(extensions=[(feature, False)]).pem)
 
 
 @pytest.mark.parametrize("corruption", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
 async def test_unparsable_aws_certificate_is_rejected(corruption):
     clock = FakeClock()
     store = await open_memory(clock)
-    mount = Mounted(store, AWS, a_mount("aws", is_auth=True), clock)
+    mount = Mounted(store, AWS, build_mount("aws", is_auth=True), clock)
     encoded = encode_base64(build_corrupt_certificate(corruption).encode())
     with pytest.raises(BadRequest, match="must be a PEM certificate, optionally base64-encoded"):
         await mount.request("update", "config/certificate/a", {"aws_public_cert": encoded})

@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.samples import keys
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.sdk.crypto.certificates import (
     encode_pem,
@@ -41,7 +41,7 @@ def test_an_expensive_private_key_is_rejected_before_it_is_loaded(der, reason):
 def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
     with pytest.raises(ValueError, match="Diffie-Hellman keys are not supported"):
         load_public_key(encode_pem("PUBLIC KEY", keys.DH_PUBLIC))
-    certificate = keys.replace_key(Authority().certificate, keys.DH_PUBLIC)
+    certificate = keys.replace_key(SampleCA().certificate, keys.DH_PUBLIC)
     with pytest.raises(ValueError, match=r"unknown key type 1\.2\.840\.113549\.1\.3\.1"):
         load_subject_key(x509.load_der_x509_certificate(certificate))
     for text in (encode_pem("PUBLIC KEY", keys.DH_PUBLIC), encode_pem("CERTIFICATE", certificate)):
@@ -53,7 +53,7 @@ def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
 def test_an_expensive_tls_client_key_never_reaches_openssl():
     with pytest.raises(ValueError, match="no certificate with its key") as raised:
         load_certificate(
-            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), Authority().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), SampleCA().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
         )
     assert "DSA private keys" in str(raised.value.__context__)
 

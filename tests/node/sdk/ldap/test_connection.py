@@ -132,7 +132,7 @@ async def test_password_can_be_changed_by_extended_operation_or_replace(slapd, c
 async def test_tls_requires_a_trusted_certificate(slapd, starts_tls):
     port = urlsplit(slapd.url if starts_tls else slapd.tls_url).port
     for context, works in (
-        (ssl.create_default_context(cadata=slapd.authority), True),
+        (ssl.create_default_context(cadata=slapd.ca_pem), True),
         (ssl.create_default_context(), False),
     ):
         if works:

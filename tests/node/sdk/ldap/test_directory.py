@@ -83,7 +83,7 @@ async def test_unreachable_server_fails_over_to_the_next(create_directory, slapd
 
 @pytest.mark.parametrize("url", ["url", "tls_url"])
 async def test_ldaps_and_starttls_encrypt_the_connection(create_directory, slapd, url):
-    encrypted = create_directory(url=getattr(slapd, url), starttls=url == "url", certificate=slapd.authority)
+    encrypted = create_directory(url=getattr(slapd, url), starttls=url == "url", certificate=slapd.ca_pem)
     assert (await encrypted.run(bind_as_ann))._transport.get_extra_info("ssl_object") is not None
 
 

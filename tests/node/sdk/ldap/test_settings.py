@@ -64,17 +64,13 @@ def test_invalid_settings_are_rejected(data):
 
 @pytest.mark.integration
 def test_tls_context_follows_the_settings():
-    authority = trustme.CA()
-    issued = authority.issue_cert("client.example")
+    ca = trustme.CA()
+    issued = ca.issue_cert("client.example")
     certificate, key = issued.cert_chain_pems[0].bytes().decode(), issued.private_key_pem.bytes().decode()
-    context = parse(
-        certificate=authority.cert_pem.bytes().decode(), client_tls_cert=certificate, client_tls_key=key
-    ).tls()
+    context = parse(certificate=ca.cert_pem.bytes().decode(), client_tls_cert=certificate, client_tls_key=key).tls()
     assert context.verify_mode is ssl.CERT_REQUIRED
     assert context.check_hostname
     assert context.cert_store_stats()["x509_ca"] == 1
     assert parse(insecure_tls=True).tls().verify_mode is ssl.CERT_NONE
     with pytest.raises(BadRequest, match="no certificate with its key"):
-        parse(
-            client_tls_cert=certificate, client_tls_key=authority.issue_cert("other").private_key_pem.bytes().decode()
-        )
+        parse(client_tls_cert=certificate, client_tls_key=ca.issue_cert("other").private_key_pem.bytes().decode())

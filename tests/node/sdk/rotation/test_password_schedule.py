@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import Unavailable
@@ -34,7 +34,7 @@ SCHEDULER = RotationScheduler("rotate", ROLES, noun="role")
 async def engine():
     clock = FakeClock()
     store = await open_memory(clock)
-    yield Mounted(store, EngineType("static", "", Engine), a_mount("static"), clock).engine
+    yield Mounted(store, EngineType("static", "", Engine), build_mount("static"), clock).engine
     await store.close()
 
 

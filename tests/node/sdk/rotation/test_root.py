@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.mounted import Mounted, a_mount, open_memory
+from support.harness.mounted import Mounted, build_mount, open_memory
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import SystemUnreachable, Unavailable
@@ -54,7 +54,7 @@ class NamedKeyRotation(RootRotation[Change]):
 async def rotation():
     clock = FakeClock()
     store = await open_memory(clock)
-    engine = Mounted(store, EngineType("cloud", "", Engine), a_mount("cloud"), clock).engine
+    engine = Mounted(store, EngineType("cloud", "", Engine), build_mount("cloud"), clock).engine
     yield NamedKeyRotation(engine)
     await store.close()
 

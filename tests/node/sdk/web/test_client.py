@@ -8,7 +8,7 @@ import ssl
 import pytest
 import trustme
 from support.fakes.vault import running_fake
-from support.harness.connection_guard import reach_only
+from support.harness.connection_guard import restrict_connections
 from support.servers.server import free_port
 
 from strongroom_node.sdk import web
@@ -22,7 +22,7 @@ def server():
 
 
 async def test_response_has_status_headers_and_body(server):
-    server.answer("POST", "x", {"a": [1]}, 202, Odd="yes")
+    server.add_response("POST", "x", {"a": [1]}, 202, Odd="yes")
     response = await web.send_request(
         "POST", f"{server.address}/v1/x", body=b'{"q": 1}', headers={"Authorization": "secret"}
     )
@@ -31,13 +31,13 @@ async def test_response_has_status_headers_and_body(server):
 
 
 async def test_redirect_is_returned_and_not_followed(server):
-    server.answer("GET", "x", None, 307, Location="http://elsewhere.test/")
+    server.add_response("GET", "x", None, 307, Location="http://elsewhere.test/")
     assert (await web.send_request("GET", f"{server.address}/v1/x")).status == 307
-    assert len(server.asked) == 1
+    assert len(server.requests) == 1
 
 
 async def test_oversized_or_non_json_response_is_rejected(server):
-    server.answer("GET", "x", b"[" * 10_000)
+    server.add_response("GET", "x", b"[" * 10_000)
     with pytest.raises(web.WebFailed, match="too large"):
         await web.send_request("GET", f"{server.address}/v1/x", bytes_max=9_999)
     for body in (b"[" * 10_000, b'"\xff"', b""):
@@ -69,8 +69,8 @@ async def test_errors_do_not_name_the_address(url):
 
 
 def test_tls_context_accepts_only_pem_certificates():
-    authority = trustme.CA().cert_pem.bytes().decode()
-    assert len(web.create_tls_context(authority).get_ca_certs()) == 1
+    ca_pem = trustme.CA().cert_pem.bytes().decode()
+    assert len(web.create_tls_context(ca_pem).get_ca_certs()) == 1
     assert web.create_tls_context("").get_ca_certs() is not None
     with pytest.raises(ValueError, match="PEM"):
         web.create_tls_context("nonsense")
@@ -96,15 +96,15 @@ def test_tls_context_accepts_only_pem_certificates():
     ],
 )
 async def test_url_from_a_document_cannot_reach_internal_addresses(server, url, monkeypatch):
-    reach_only(monkeypatch)
+    restrict_connections(monkeypatch)
     with pytest.raises(web.WebFailed) as failed:
         await web.send_request("GET", url, named_by=f"{server.address}/v1/x")
     assert "connect" not in str(failed.value), "no connection must be attempted"
-    assert server.asked == []
+    assert server.requests == []
 
 
 async def test_requests_use_the_proxy_from_the_environment(server, monkeypatch):
-    server.answer("GET", "http://github.example/user", {"login": "ann"})
+    server.add_response("GET", "http://github.example/user", {"login": "ann"})
     monkeypatch.setenv("HTTP_PROXY", server.address)
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     assert (await web.send_request("GET", "http://github.example/user")).json() == {"login": "ann"}
@@ -120,7 +120,7 @@ async def test_url_from_a_document_cannot_reach_internal_addresses_through_a_pro
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     with pytest.raises(web.WebFailed, match=web.INTERNAL_ADDRESS_MESSAGE):
         await web.send_request("GET", url, named_by="https://issuer.example/x")
-    assert server.asked == []
+    assert server.requests == []
 
 
 def test_strict_x509_verification_is_off_on_every_python_version():
@@ -128,7 +128,7 @@ def test_strict_x509_verification_is_off_on_every_python_version():
 
 
 async def test_a_document_may_name_its_own_origin(server):
-    server.answer("GET", "keys", {})
+    server.add_response("GET", "keys", {})
     assert (await web.send_request("GET", f"{server.address}/v1/keys", named_by=f"{server.address}/v1/x")).status == 200
 
 

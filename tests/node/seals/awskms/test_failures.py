@@ -50,7 +50,7 @@ def service(server):
     ],
 )
 async def test_kms_error_code_maps_to_a_seal_error_without_its_message(server, service, code, status, kind):
-    server.answer("POST", "/", {"__type": code, "message": SECRET}, status)
+    server.add_response("POST", "/", {"__type": code, "message": SECRET}, status)
     with pytest.raises(kind) as failed:
         await service.decrypt(WrappedKey(ARN, b"x"))
     assert type(failed.value) is kind
@@ -61,7 +61,7 @@ async def test_kms_error_code_maps_to_a_seal_error_without_its_message(server, s
 
 @pytest.mark.parametrize("body", [{}, {"KeyId": 5}, {"Plaintext": None}, b"<html>", b""])
 async def test_malformed_kms_response_counts_as_unavailable(server, service, body):
-    server.answer("POST", "/", body)
+    server.add_response("POST", "/", body)
     with pytest.raises(SealUnavailable):
         await service.decrypt(WrappedKey(ARN, b"x"))
     with pytest.raises(SealUnavailable):

@@ -88,10 +88,10 @@ async def test_multi_region_replica_decrypts_a_key_wrapped_in_another_region(set
     arn = f"arn:aws:kms:{REGION}:{ACCOUNT}:key/mrk-1234abcd12ab34cd56ef1234567890ab"
     replica = arn.replace(REGION, "us-west-2")
     with running_fake() as kms:
-        kms.answer("POST", "/", {"KeyId": replica, "Plaintext": base64.b64encode(KEY).decode()})
+        kms.add_response("POST", "/", {"KeyId": replica, "Plaintext": base64.b64encode(KEY).decode()})
         service = create_service(settings, endpoint=kms.address, kms_key_id=arn, region="us-west-2")
         assert await service.decrypt(WrappedKey(arn, b"wrapped in the other Region")) == KEY
-        assert kms.asked[0].json["KeyId"] == replica
+        assert kms.requests[0].json["KeyId"] == replica
     assert is_same_key(arn, replica)
     single = settings["kms_key_id"]
     assert replace_arn_region(single, "us-west-2") == single  # no replica, so KMS decides
@@ -105,13 +105,13 @@ async def test_region_defaults_to_that_of_the_instance(settings, monkeypatch):
     with running_fake() as metadata:
         monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
         monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.address)
-        metadata.answer("PUT", "/latest/api/token", b"token")
-        metadata.answer("GET", "/latest/meta-data/placement/availability-zone/", b"eu-west-1b")
+        metadata.add_response("PUT", "/latest/api/token", b"token")
+        metadata.add_response("GET", "/latest/meta-data/placement/availability-zone/", b"eu-west-1b")
         service = create_service(without_region)
         assert await service._resolve_region() == "eu-west-1"
         assert await create_service(settings, region="eu-north-1")._resolve_region() == "eu-north-1"
         assert await service._resolve_region() == "eu-west-1"
-        assert len(metadata.asked) == 2
+        assert len(metadata.requests) == 2
 
 
 @pytest.mark.parametrize("key_id", ["alias/missing", "00000000-0000-0000-0000-000000000000"])

@@ -41,7 +41,7 @@ def test_server_auto_unseals_after_a_restart_and_a_key_rotation(tmp_path, moto):
     moto.make_key("alias/server")  # point the alias at another key
     with running_production(tmp_path, seal) as server:
         operator = Operator(server, operator.token)
-        operator.wait_until_open()
+        operator.wait_until_unsealed()
         assert operator.run("kv", "get", "-field=x", "-mount=kept", "a") == "1"
         operator.wait_until(lambda: "stored keys wrapped with the current seal key" in server.log)
         assert "secret-of-aws" not in server.log

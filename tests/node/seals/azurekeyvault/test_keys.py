@@ -148,7 +148,7 @@ def test_server_auto_unseals_and_picks_up_a_key_rotation(tmp_path, vault, settin
     vault.rotate_key("root")
     with running_production(tmp_path, stanza) as server:
         operator = Operator(server, token)
-        operator.wait_until_open()
+        operator.wait_until_unsealed()
         operator.run("secrets", "list")
         operator.wait_until(lambda: "stored keys wrapped with the current seal key" in server.log)
         assert settings["client_secret"] not in server.log

@@ -47,10 +47,10 @@ async def expect_failure(server, kind, **overrides):
 
 
 async def test_post_sends_the_token_and_namespace_and_returns_the_data(server):
-    server.answer("POST", "x", {"data": {"ciphertext": "c"}, "lease_id": "", "more": [1]})
+    server.add_response("POST", "x", {"data": {"ciphertext": "c"}, "lease_id": "", "more": [1]})
     response = await create_client(server.address, namespace="team", tls_server_name="not.used").post("x", {"a": 1})
     assert response.data == {"ciphertext": "c"}
-    (request,) = server.asked
+    (request,) = server.requests
     assert request.json == {"a": 1}
     assert (request.headers["X-Vault-Token"], request.headers["X-Vault-Namespace"]) == (TOKEN, "team")
     assert request.headers["X-Vault-Request"] == "true"
@@ -75,13 +75,13 @@ async def test_post_sends_the_token_and_namespace_and_returns_the_data(server):
     ],
 )
 async def test_http_status_maps_to_a_seal_error(server, status, kind):
-    server.answer("POST", "x", {"errors": ["no"]}, status)
+    server.add_response("POST", "x", {"errors": ["no"]}, status)
     await expect_failure(server, kind)
 
 
 async def test_server_error_is_sanitized_and_truncated(server):
     hostile = f"a\n\x1b[31mb {TOKEN} " + "x" * 5000
-    server.answer("POST", "x", {"errors": [hostile, "second"]}, 503)
+    server.add_response("POST", "x", {"errors": [hostile, "second"]}, 503)
     message = await expect_failure(server, SealUnavailable)
     assert message.startswith("the server returned 503: a [31mb <token> xxx")
     assert len(message) < 250
@@ -92,26 +92,26 @@ async def test_server_error_is_sanitized_and_truncated(server):
     "body", [b"", b"<html>", b"[]", b'{"data": 5}', b'{"errors": {}}', b"[" * 50_000, b"\xff\xfe", b"1" * 100]
 )
 async def test_malformed_response_counts_as_unavailable(server, body):
-    server.answer("POST", "x", body)
+    server.add_response("POST", "x", body)
     assert await expect_failure(server, SealUnavailable) == "the response is not a valid transit response"
 
 
 async def test_oversized_response_is_rejected(server):
-    server.answer("POST", "x", b" " * (RESPONSE_BYTES_MAX + 1))
+    server.add_response("POST", "x", b" " * (RESPONSE_BYTES_MAX + 1))
     assert "too large" in await expect_failure(server, SealUnavailable)
 
 
 async def test_redirect_is_followed_once_and_only_with_the_same_scheme(server):
-    server.answer("POST", "x", None, 307, Location=f"{server.address}/v1/y")
-    server.answer("POST", "y", {"data": {}})
+    server.add_response("POST", "x", None, 307, Location=f"{server.address}/v1/y")
+    server.add_response("POST", "y", {"data": {}})
     assert (await create_client(server.address).post("x", {"a": 1})).data == {}
-    assert server.asked[-1].json == {"a": 1}
-    server.answer("POST", "loop", None, 307, Location=f"{server.address}/v1/loop")
+    assert server.requests[-1].json == {"a": 1}
+    server.add_response("POST", "loop", None, 307, Location=f"{server.address}/v1/loop")
     with pytest.raises(SealRefused, match="307"):
         await create_client(server.address).post("loop", {})
     for target in ("https://127.0.0.1/v1/y", "/v1/y", "file:///etc/passwd", "http://[", "http://"):
-        server.answers.pop(("POST", "away"), None)
-        server.answer("POST", "away", None, 307, Location=target)
+        server.responses.pop(("POST", "away"), None)
+        server.add_response("POST", "away", None, 307, Location=target)
         with pytest.raises(SealUnavailable):
             await create_client(server.address).post("away", {})
 
@@ -161,20 +161,20 @@ class TLSServer(ThreadingHTTPServer):
 
 
 @pytest.fixture(scope="module")
-def authority():
+def ca():
     return trustme.CA()
 
 
 @pytest.fixture
-def ca_file(authority, tmp_path):
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+def ca_file(ca, tmp_path):
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
     return str(tmp_path / "ca.pem")
 
 
 @pytest.fixture
-def tls_context(authority):
+def tls_context(ca):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert(NAME).configure_cert(context)
+    ca.issue_cert(NAME).configure_cert(context)
     return context
 
 
@@ -182,7 +182,7 @@ def tls_context(authority):
 def tls_server(tls_context):
     with running_fake(TLSServer, context=tls_context) as fake:
         fake.address = fake.address.replace("http:", "https:")
-        fake.answer("POST", "x", {"data": {}})
+        fake.add_response("POST", "x", {"data": {}})
         yield fake
 
 
@@ -197,13 +197,13 @@ async def test_server_certificate_must_be_trusted_and_match_the_name(tls_server,
     ):
         assert "certificate is not trusted" in await expect_failure(tls_server, SealUnavailable, **extra_fields)
     assert (await create_client(tls_server.address, tls_skip_verify="true").post("x", {})).data == {}
-    assert len(tls_server.asked) == 2  # the token was never sent over an untrusted connection
+    assert len(tls_server.requests) == 2  # the token was never sent over an untrusted connection
 
 
-async def test_client_certificate_is_presented(authority, tls_context, tls_server, ca_file, tmp_path):
+async def test_client_certificate_is_presented(ca, tls_context, tls_server, ca_file, tmp_path):
     tls_context.verify_mode = ssl.CERT_REQUIRED
-    authority.configure_trust(tls_context)
-    issued = authority.issue_cert("client.test")
+    ca.configure_trust(tls_context)
+    issued = ca.issue_cert("client.test")
     issued.private_key_pem.write_to_path(tmp_path / "key.pem")
     issued.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
     trusted = {"tls_ca_cert": ca_file, "tls_server_name": NAME}

@@ -53,7 +53,7 @@ def test_server_survives_an_outage_of_its_key_service(tmp_path, own_server):
         assert operator.table("status", status=2)["Seal Unavailable"] == "cannot connect: connection refused"
         assert "Vault is sealed" in operator.run("kv", "get", "-mount=kept", "a", status=2)
         own_server.start()
-        operator.wait_until_open()
+        operator.wait_until_unsealed()
         assert operator.run("kv", "get", "-field=x", "-mount=kept", "a") == "2"
         assert "seal_unavailable" not in operator.status()
         assert "==> Vault server started!" in server.log
@@ -63,7 +63,7 @@ def test_server_survives_an_outage_of_its_key_service(tmp_path, own_server):
 
     own_server.request("POST", "transit/keys/unseal/config", {"min_decryption_version": 2})
     with running_production(tmp_path, seal) as server:
-        Operator(server, root).wait_until_open()
+        Operator(server, root).wait_until_unsealed()
 
 
 def test_wrong_seal_aborts_the_start_with_a_message(tmp_path, transit_server, transit_key):
@@ -117,7 +117,7 @@ def test_seal_migrates_from_shamir_to_transit_and_back(tmp_path, transit_server,
         tmp_path, format_stanza(transit_server, transit_key, token)
     ) as server:  # unseals without key shares
         operator = Operator(server, root)
-        operator.wait_until_open()
+        operator.wait_until_unsealed()
         operator.run("kv", "put", "-mount=kept", "a", "x=2")
         nonce = operator.table("operator", "generate-root", "-init")["Nonce"]
         for share in (first, second):  # the former unseal keys are now recovery keys

@@ -67,10 +67,10 @@ def test_invalid_stanza_is_rejected_without_echoing_secrets(changes, reason):
 
 
 def test_tls_files_are_loaded_with_the_stanza(tmp_path):
-    authority = trustme.CA()
+    ca = trustme.CA()
     ca_file, certificate, key = (tmp_path / name for name in ("ca.pem", "cert.pem", "key.pem"))
-    authority.cert_pem.write_to_path(ca_file)
-    issued = authority.issue_cert("client.test")
+    ca.cert_pem.write_to_path(ca_file)
+    issued = ca.issue_cert("client.test")
     issued.private_key_pem.write_to_path(key)
     issued.cert_chain_pems[0].write_to_path(certificate)
     settings = read(tls_ca_cert=str(ca_file), tls_client_cert=str(certificate), tls_client_key=str(key))

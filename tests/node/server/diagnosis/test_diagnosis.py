@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from support.samples.certificates import DAY, SERVER, Authority
+from support.samples.certificates import DAY, SERVER, SampleCA
 from support.servers.server import free_port
 
 from strongroom_node.cli.main import run
@@ -33,7 +33,7 @@ class Installation:
         )
 
     def issue(self, days, name="localhost", start_days=0):
-        ca = Authority(now=time.time() + start_days * DAY.total_seconds() - 60, days=400)
+        ca = SampleCA(now=time.time() + start_days * DAY.total_seconds() - 60, days=400)
         issued = ca.issue(name, names=[x509.DNSName(name)], usages=(SERVER,), days=days)
         (self.directory / "crt.pem").write_text(issued.pem)
         (self.directory / "key.pem").write_text(issued.key_pem)

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from support.harness.audit import run_audited_node, wait_for_entries
 from support.harness.kv_tools import build_policy, create_token
-from support.harness.namespaces import ask_in, create_namespaces
+from support.harness.namespaces import create_namespaces, request_in
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.audit import search
@@ -27,7 +27,7 @@ async def node(tmp_path):
         for path in PATHS:
             namespace, _, name = path.partition("secret/")
             running.time += 1
-            await ask_in(running, namespace.rstrip("/"), "update", f"secret/{name}", data={"k": "v"})
+            await request_in(running, namespace.rstrip("/"), "update", f"secret/{name}", data={"k": "v"})
         await wait_for_entries(running, tmp_path)
         yield running
 

@@ -14,12 +14,12 @@ from uuid import uuid4
 
 import pytest
 from cryptography import x509
-from support.harness.clusters.cluster import Cluster, Node, Unanswered
+from support.harness.clusters.cluster import Cluster, Node, NoResponse
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.harness.manual import drop_progress
 from support.harness.node import running_node
 from support.harness.raft_node import running_raft_node
-from support.samples.certificates import SERVER, Authority
+from support.samples.certificates import SERVER, SampleCA
 from support.servers.server import BINARY, clean_environment, free_port, stop
 
 from strongroom_node.cli.commands.drill import POLICY
@@ -44,10 +44,10 @@ class Stage:
         self.cluster = cluster
         self.ports = {node.name: free_port() for node in cluster}
         self.token = ""
-        authority = Authority(now=time.time())
+        ca = SampleCA(now=time.time())
         names = [x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
-        issued = authority.issue("nodes", names=names, usages=(SERVER,))
-        for name, text in {"ca.pem": authority.pem, "server.pem": issued.pem, "server.key": issued.key_pem}.items():
+        issued = ca.issue("nodes", names=names, usages=(SERVER,))
+        for name, text in {"ca.pem": ca.pem, "server.pem": issued.pem, "server.key": issued.key_pem}.items():
             (cluster.folder / name).write_text(text)
         plain_configuration = cluster.configuration
 
@@ -69,7 +69,7 @@ class Stage:
         responses = []
 
         def is_served() -> bool:
-            with contextlib.suppress(Unanswered):
+            with contextlib.suppress(NoResponse):
                 responses[:] = [self.cluster.leader().request(method, path, body, self.cluster.token)]
             return bool(responses) and responses[0].status < 500
 
@@ -133,7 +133,7 @@ def stage(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Stage]:
         cluster = DatabaseCluster(tmp_path, url, table=f"drill_{uuid4().hex}", extra=extra)
     stage = Stage(cluster)
     try:
-        cluster.found()
+        cluster.bootstrap()
         stage.request("PUT", "sys/policies/acl/drill", {"policy": POLICY})
         stage.token = stage.request("POST", "auth/token/create", {"policies": ["drill"]}).body["auth"]["client_token"]
         cluster.wait(lambda: len(stage.status()["api_addresses"]) == 3, "all nodes are known")

@@ -9,8 +9,8 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 import pytest
-from support.harness.clusters.cluster import Unanswered, running_cluster
-from support.harness.clusters.workers import only_workers, workers
+from support.harness.clusters.cluster import NoResponse, running_cluster
+from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.kv_tools import build_policy
 from support.harness.manual import PROJECT, read_steps, run_steps
 from support.servers.server import BINARY
@@ -32,7 +32,7 @@ def start_cluster(folder, **options):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     folder = tmp_path_factory.mktemp("kv-tools")
-    with start_cluster(folder, count=2, binary=only_workers(folder)) as running:
+    with start_cluster(folder, count=2, binary=write_workers_only_command(folder)) as running:
         leader = running.leader()
         running.root(
             leader, "POST", "sys/audit/file", {"type": "file", "options": {"file_path": f"{folder}/audit.log"}}
@@ -230,7 +230,7 @@ class Load:
         complete = [{f"{folder[-2:]}{name}" for name in NAMES} for folder in FOLDERS]
         while not self.is_done.wait(0.05):
             for node in self.cluster.running():
-                with suppress(Unanswered):
+                with suppress(NoResponse):
                     node.request("POST", "secret/data/counter", {"data": {"n": 1}}, self.cluster.token, seconds=1)
                     for mount, allowed in (("secret", complete[:2]), ("other", complete[2:])):
                         reply = node.request("SCAN", f"{mount}/metadata/", token=self.cluster.token, seconds=1)

@@ -6,7 +6,7 @@ import re
 import msgspec
 import pytest
 from support.harness.catalog import mount_everything
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 from support.harness.node import running_node
 
 from strongroom_node.cli.output_policy import is_sudo_path
@@ -74,7 +74,7 @@ def test_operation_ids_match_vaults_and_are_unique(documents):
 
 
 def test_operation_id_does_not_depend_on_parameter_names():
-    mount = a_mount("transit")
+    mount = build_mount("transit")
     assert (
         get_operation_id(mount, "encrypt/{key+}", "post")
         == get_operation_id(mount, "encrypt/{name}", "post")

@@ -7,7 +7,7 @@ import time
 import urllib.request
 from collections.abc import Callable
 
-from support.servers.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, Server, clean_environment, ended_within
+from support.servers.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, Server, clean_environment, exits_within
 
 
 class Operator:
@@ -39,12 +39,12 @@ class Operator:
         with urllib.request.urlopen(f"{self.server.address}/v1/sys/seal-status", timeout=60) as response:
             return json.load(response)
 
-    def wait_until_open(self) -> None:
+    def wait_until_unsealed(self) -> None:
         self.wait_until(lambda: not self.status()["sealed"])
 
     def wait_until(self, is_so: Callable[[], bool]) -> None:
         deadline = time.monotonic() + START_SECONDS_MAX
-        while time.monotonic() < deadline and not ended_within(self.server.process, POLL_SECONDS):
+        while time.monotonic() < deadline and not exits_within(self.server.process, POLL_SECONDS):
             if is_so():
                 return
         raise AssertionError(self.server.log[-3000:])

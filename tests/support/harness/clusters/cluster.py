@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from support.servers.server import BINARY, ServerDidNotStart, clean_environment, ended_within, free_port, stop
+from support.servers.server import BINARY, ServerDidNotStart, clean_environment, exits_within, free_port, stop
 
 STATIC_SEAL = 'seal "static" {{\n  current_key_id = "k1"\n  current_key    = "{key}"\n}}\n'
 SHAMIR = ""
@@ -64,7 +64,7 @@ class Reply:
         return self.body["data"]
 
 
-class Unanswered(OSError):
+class NoResponse(OSError):
     """No response: the connection was refused, was closed, or timed out."""
 
 
@@ -116,7 +116,7 @@ class Node:
         headers: Mapping[str, str] | None = None,
         seconds: float = 15.0,
     ) -> Reply:
-        """Send one request on a new connection. `body` is bytes, a file or a JSON value. Raises Unanswered."""
+        """Send one request on a new connection. `body` is bytes, a file or a JSON value. Raises NoResponse."""
         connection = self.create_connection(seconds)
         sent = {"X-Vault-Request": "true", **({"X-Vault-Token": token} if token else {}), **(headers or {})}
         try:
@@ -126,7 +126,7 @@ class Node:
             response = connection.getresponse()
             raw = response.read()
         except (OSError, http.client.HTTPException) as error:
-            raise Unanswered(f"{self.name} {method} {path}: {error!r}") from error
+            raise NoResponse(f"{self.name} {method} {path}: {error!r}") from error
         finally:
             connection.close()
         return Reply(response.status, dict(response.headers.items()), raw)
@@ -209,9 +209,9 @@ class Cluster:
                 env=clean_environment(node.folder, node.environment),
                 start_new_session=True,
             )
-        self.wait(lambda: self._answers(node), f"{node.name} answers")
+        self.wait(lambda: self._is_responding(node), f"{node.name} answers")
 
-    def _answers(self, node: Node) -> bool:
+    def _is_responding(self, node: Node) -> bool:
         if not node.is_running:
             raise ServerDidNotStart(f"{node.name} ended:\n{node.log[-3000:]}")
         return self.health(node) is not None
@@ -249,13 +249,13 @@ class Cluster:
                 os.kill(process.pid, signal.SIGCONT)
                 process.terminate()
         for process in running:
-            if not ended_within(process, 15):
+            if not exits_within(process, 15):
                 process.kill()
                 process.wait(10)
 
     # --- forming the cluster
 
-    def found(self, stabilization: str = "0s") -> None:
+    def bootstrap(self, stabilization: str = "0s") -> None:
         """Initialize the first node, start all others, and wait until all are voters."""
         first, *others = self
         self.start(first, joins=False)
@@ -302,7 +302,7 @@ class Cluster:
 
     def health(self, node: Node) -> int | None:
         """Return the status code of `sys/health`, or None without a response."""
-        with suppress(Unanswered):
+        with suppress(NoResponse):
             return node.request("GET", "sys/health", seconds=2).status
         return None
 
@@ -339,7 +339,7 @@ class Cluster:
     def servers(self) -> dict[str, dict[str, Any]]:
         """Return the members by ID as any node reports them, or nothing if no node can."""
         for node in self.running():
-            with suppress(Unanswered):
+            with suppress(NoResponse):
                 response = node.request("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
                 if response.status == 200:
                     return {server["node_id"]: server for server in response.data["config"]["servers"]}
@@ -386,7 +386,7 @@ def running_cluster(
     """Run a cluster of voters until the block exits."""
     cluster = Cluster(folder, count, seal, extra, plan, binary, autopilot, environment)
     try:
-        cluster.found()
+        cluster.bootstrap()
         yield cluster
     finally:
         cluster.close()

@@ -83,7 +83,7 @@ class DatabaseCluster(Cluster):
             seal=self.seal,
         )
 
-    def found(self, stabilization: str = "0s") -> None:
+    def bootstrap(self, stabilization: str = "0s") -> None:
         """Start all nodes and initialize the first. No join is needed."""
         with ThreadPoolExecutor() as threads:
             list(threads.map(self.start, self))
@@ -98,7 +98,7 @@ def running_database_cluster(folder: Path, url: str, count: int = 3, **more: Any
     """Run an initialized cluster until the block exits."""
     cluster = DatabaseCluster(folder, url, count, **more)
     try:
-        cluster.found()
+        cluster.bootstrap()
         yield cluster
     finally:
         cluster.close()

@@ -47,8 +47,8 @@ class KVCluster(Cluster):
     def create_node(self, *arguments: Any, **options: Any) -> KVNode:
         return KVNode(*arguments, **options, cluster=self)
 
-    def found(self, stabilization: str = "0s") -> None:
-        super().found(stabilization)
+    def bootstrap(self, stabilization: str = "0s") -> None:
+        super().bootstrap(stabilization)
         self.root(self.leader(), "POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
         self.eventually(lambda: all(node.get("nothing") is None for node in self), "all nodes serve kv/")
 
@@ -68,7 +68,7 @@ def running_kv_cluster(folder: Path, count: int = 3, seal: str = SHAMIR, **optio
     """Run a cluster of `count` unsealed voters."""
     cluster = KVCluster(folder, count, seal, **options)
     try:
-        cluster.found()
+        cluster.bootstrap()
         yield cluster
     finally:
         cluster.close()

@@ -18,7 +18,7 @@ from support.servers.server import free_port
 MONITORING = Path(__file__).resolve().parents[4] / "deploy" / "monitoring"
 
 
-class WatchedNodes(SecuredNodes):
+class MonitoredNodes(SecuredNodes):
     """Nodes whose listeners serve metrics without a token, as `prometheus.yml` expects."""
 
     def configuration(self, node, *, joins=True):

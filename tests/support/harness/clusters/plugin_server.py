@@ -51,7 +51,7 @@ def running_plugin_server(product, folder):
     with create_offline_environment() as environment:
         cluster = Cluster(folder, 1, SHAMIR, settings, (1, 1), binary, environment=environment | PATIENT)
         try:
-            cluster.found()
+            cluster.bootstrap()
             yield PluginServer(cluster, product, directory)
         finally:
             cluster.close()

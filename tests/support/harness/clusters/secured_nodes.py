@@ -5,7 +5,7 @@ import time
 from cryptography import x509
 from support.harness.clusters.cluster import STATIC_SEAL
 from support.harness.clusters.kv_cluster import KVCluster
-from support.samples.certificates import DAY, SERVER, Authority
+from support.samples.certificates import DAY, SERVER, SampleCA
 from support.servers.server import free_port
 
 AGE_DAYS = 90  # of each certificate
@@ -28,7 +28,7 @@ class SecuredNodes(KVCluster):
         """Issue a certificate that expires after a number of days."""
         self.ports = []
         super().__init__(folder, seal=STATIC_SEAL, extra=more)
-        self._authority = Authority(now=time.time() - AGE_DAYS * DAY.total_seconds(), days=400)
+        self._authority = SampleCA(now=time.time() - AGE_DAYS * DAY.total_seconds(), days=400)
         self.ca = self._authority.pem
         self.issue(days)
 

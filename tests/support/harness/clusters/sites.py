@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
-from support.harness.clusters.cluster import Cluster, Node, Reply, Unanswered
+from support.harness.clusters.cluster import Cluster, Node, NoResponse, Reply
 
 DR = "sys/replication/dr/"
 
@@ -91,7 +91,7 @@ class Sites:
     def read_status(self, site: Cluster) -> dict[str, Any]:
         """Return the site's replication status, or an empty one if no node responds."""
         for node in site.running():
-            with suppress(Unanswered):
+            with suppress(NoResponse):
                 reply = node.request("GET", DR + "status")
                 if reply.status == 200:
                     return reply.data
@@ -162,5 +162,5 @@ def running_sites(east: Cluster, west: Cluster) -> Iterator[Sites]:
             stack.callback(site.close)
             stack.callback(sites.relays[site].close)
         with ThreadPoolExecutor() as threads:
-            list(threads.map(lambda site: site.found(), (east, west)))
+            list(threads.map(lambda site: site.bootstrap(), (east, west)))
         yield sites

@@ -8,15 +8,15 @@ from pathlib import Path
 from cryptography import x509
 from support.harness.clusters.cluster import Node
 from support.harness.clusters.secured_nodes import SecuredNodes
-from support.samples.certificates import SERVER, Authority
+from support.samples.certificates import SERVER, SampleCA
 
 
 class TLSCluster(SecuredNodes):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
-        self.authority = Authority("Intermediate", root := Authority(now=time.time() - 60), now=time.time() - 60)
-        leaf = self.authority.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
-        (folder / "crt.pem").write_text(leaf.pem + self.authority.pem)
+        self.ca = SampleCA("Intermediate", root := SampleCA(now=time.time() - 60), now=time.time() - 60)
+        leaf = self.ca.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
+        (folder / "crt.pem").write_text(leaf.pem + self.ca.pem)
         (folder / "key.pem").write_text(leaf.key_pem)
         self.ca_file = folder / "ca.pem"
         self.ca_file.write_text(root.pem)
@@ -29,7 +29,7 @@ class TLSCluster(SecuredNodes):
 def running_tls_cluster(folder: Path) -> Iterator[TLSCluster]:
     cluster = TLSCluster(folder)
     try:
-        cluster.found()
+        cluster.bootstrap()
         yield cluster
     finally:
         cluster.close()

@@ -17,7 +17,7 @@ sys.exit(main())
 """
 
 
-def only_workers(folder: Path) -> Path:
+def write_workers_only_command(folder: Path) -> Path:
     """Return a `strongroom` command whose server has two workers, and serves no client itself while a worker can."""
     program = folder / "only-workers"
     program.write_text(_PROGRAM.format(python=sys.executable))
@@ -27,10 +27,10 @@ def only_workers(folder: Path) -> Path:
 
 def workers(node: Node) -> list[int]:
     """Return the PIDs of the serving workers."""
-    return [int(pid) for pid in re.findall(r"worker started: pid=(\d+)", node.log) if lives(int(pid))]
+    return [int(pid) for pid in re.findall(r"worker started: pid=(\d+)", node.log) if is_process_running(int(pid))]
 
 
-def lives(pid: int) -> bool:
+def is_process_running(pid: int) -> bool:
     """Return whether a process is running. An unreaped zombie is not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"

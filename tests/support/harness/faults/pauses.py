@@ -15,18 +15,18 @@ class Pauses:
 @contextmanager
 def pauses():
     """Measure every iteration of the running loop until the block exits."""
-    loop, measured, last, ends = asyncio.get_running_loop(), Pauses(), time.thread_time(), False
+    loop, measured, last, is_finished = asyncio.get_running_loop(), Pauses(), time.thread_time(), False
 
-    def look():
+    def sample():
         nonlocal last
         now = time.thread_time()
         measured.longest, last = max(measured.longest, now - last), now
-        if not ends:
-            loop.call_soon(look)
+        if not is_finished:
+            loop.call_soon(sample)
 
-    loop.call_soon(look)
+    loop.call_soon(sample)
     try:
         yield measured
     finally:
-        ends = True
+        is_finished = True
         measured.longest = max(measured.longest, time.thread_time() - last)

@@ -60,13 +60,13 @@ class DatabaseServer(ABC):
 
     def stop(self) -> None:
         """Shut down the server and its connections cleanly."""
-        self._end(self.stops_with)
+        self._terminate(self.stops_with)
 
     def crash(self) -> None:
         """Kill the server. It runs crash recovery at the next start."""
-        self._end(self.crashes_with)
+        self._terminate(self.crashes_with)
 
-    def _end(self, how: signal.Signals) -> None:
+    def _terminate(self, how: signal.Signals) -> None:
         if self._process is None:
             return
         self._process.send_signal(how)

@@ -59,7 +59,7 @@ def running_mariadb(*more_options: str) -> Iterator[MariaDB]:
     server = package("mariadb")
     home = folder("mariadb-")
     try:
-        run(["cp", "--archive", "--reflink=auto", _prepared(server), home / "data"])
+        run(["cp", "--archive", "--reflink=auto", _prepare_data(server), home / "data"])
         instance = MariaDB(server, home, more_options)
         instance.start()
         try:
@@ -71,7 +71,7 @@ def running_mariadb(*more_options: str) -> Iterator[MariaDB]:
 
 
 @functools.cache
-def _prepared(server: Package) -> Path:
+def _prepare_data(server: Package) -> Path:
     """Return a pristine data directory to copy."""
     home = folder("mariadb-")
     atexit.register(shutil.rmtree, home, ignore_errors=True)

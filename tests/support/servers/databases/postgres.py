@@ -61,7 +61,7 @@ def running_postgres(version: int | None = None, /, **settings: str) -> Iterator
     server = package("postgres") if version is None else _find_conda_server(version)
     home = folder("postgres-")
     try:
-        run(["cp", "--archive", "--reflink=auto", _prepared(server), home / "data"])
+        run(["cp", "--archive", "--reflink=auto", _prepare_data(server), home / "data"])
         instance = Postgres(server, home, settings)
         instance.start()
         try:
@@ -79,7 +79,7 @@ def _find_conda_server(version: int) -> Package:
 
 
 @functools.cache
-def _prepared(server: Package) -> Path:
+def _prepare_data(server: Package) -> Path:
     """Return a pristine data directory to copy. Initializing one takes seconds."""
     home = folder("postgres-")
     atexit.register(shutil.rmtree, home, ignore_errors=True)

@@ -24,11 +24,11 @@ class Standby(Postgres):
 
     def promote(self) -> None:
         """Promote the standby. The old primary keeps running, but can no longer acknowledge commits."""
-        ask(self, "SELECT pg_promote()")
+        run_statements(self, "SELECT pg_promote()")
 
 
 @contextmanager
-def standby_of(primary: Postgres) -> Iterator[Standby]:
+def running_standby(primary: Postgres) -> Iterator[Standby]:
     """Start a standby and restart the primary once, after which commits wait for the standby."""
     home = folder("postgres-standby-")
     primary.stop()
@@ -40,20 +40,20 @@ def standby_of(primary: Postgres) -> Iterator[Standby]:
     standby = Standby(primary._server, home, {"primary_conninfo": source})
     try:
         standby.start()
-        ask(primary, "ALTER SYSTEM SET synchronous_standby_names = 'standby'", "SELECT pg_reload_conf()")
+        run_statements(primary, "ALTER SYSTEM SET synchronous_standby_names = 'standby'", "SELECT pg_reload_conf()")
         yield standby
     finally:
         standby.stop()
         shutil.rmtree(home)
 
 
-def ask(server: Postgres, *texts: str) -> None:
+def run_statements(server: Postgres, *texts: str) -> None:
     """Run statements one by one as the administrator. This also works inside a running event loop."""
     with ThreadPoolExecutor(1) as thread:
-        thread.submit(asyncio.run, _ask(server, texts)).result()
+        thread.submit(asyncio.run, _run_statements(server, texts)).result()
 
 
-async def _ask(server: Postgres, texts: tuple[str, ...]) -> None:
+async def _run_statements(server: Postgres, texts: tuple[str, ...]) -> None:
     connection = await asyncpg.connect(server.url)
     try:
         for text in texts:
@@ -65,7 +65,7 @@ async def _ask(server: Postgres, texts: tuple[str, ...]) -> None:
 async def create_database(server: Postgres, script: str = "SELECT 1") -> str:
     """Create a database, run a script in it, and return its name."""
     name = f"db_{uuid4().hex}"
-    ask(server, f"CREATE DATABASE {name}")
+    run_statements(server, f"CREATE DATABASE {name}")
     connection = await asyncpg.connect(server.url, database=name)
     await connection.execute(script)
     await connection.close()

@@ -303,7 +303,7 @@ class _FactorsAPI(FakeCloud):
     def handle(self, request):
         url = urlsplit(f"https://{request.host}{request.target}")
         headers = {"Authorization": request.headers.get("authorization")}
-        response = self.okta.answer(request.method, url, headers, request.body)
+        response = self.okta.respond(request.method, url, headers, request.body)
         return CloudResponse(response.status, json.loads(response.body))
 
 

@@ -6,16 +6,16 @@ import time
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
-_CA = Authority("Shop", now=time.time(), days=90)
+_CA = SampleCA("Shop", now=time.time(), days=90)
 _CLIENT = _CA.issue("client")
 _SSH_KEY = ed25519.Ed25519PrivateKey.generate()
 _PEM = serialization.Encoding.PEM
 
 CA_PEM = f"\n{_CA.pem}\n"
 CRL_PEM = x509.load_der_x509_crl(_CA.revoke(_CLIENT)).public_bytes(_PEM).decode()
-RSA_CERTIFICATE_PEM = Authority("AWS", now=time.time(), key=rsa.generate_private_key(65537, 2048)).pem
+RSA_CERTIFICATE_PEM = SampleCA("AWS", now=time.time(), key=rsa.generate_private_key(65537, 2048)).pem
 CLIENT_PEM = _CLIENT.pem
 CLIENT_KEY_PEM = _CLIENT.key_pem
 PUBLIC_KEY_PEM = (

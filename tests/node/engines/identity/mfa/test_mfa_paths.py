@@ -3,11 +3,11 @@
 import base64
 
 import pytest
-from support.harness.mounted import a_mount
+from support.harness.mounted import build_mount
 
 from strongroom_node.sdk.errors import BadRequest
 
-USERPASS = a_mount("userpass", is_auth=True)
+USERPASS = build_mount("userpass", is_auth=True)
 UNKNOWN_ID = "11111111-2222-3333-4444-555555555555"
 DUO = {"secret_key": "s", "integration_key": "i", "api_hostname": "api-1.duosecurity.com"}
 OKTA = {"org_name": "acme", "api_token": "t"}

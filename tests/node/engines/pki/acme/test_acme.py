@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA1, SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from joserfc.jwk import ECKey
-from support.fakes.acme import Client, alpn_context, b64, jws, make_csr, running_names, running_web
+from support.fakes.acme import Client, alpn_context, b64, jws, make_csr, running_dns, running_web
 from support.samples.lax_der import CSR_VARIANTS, build_lax_csr
 from support.samples.pki import HIERARCHIES
 from support.servers.loopback import LoopbackServer
@@ -40,19 +40,19 @@ def hierarchy(request):
 
 
 @pytest.fixture
-async def acme(authority, monkeypatch):
+async def acme(ca_mount, monkeypatch):
     """Enable ACME with a fake DNS server and web server, and allow validation to connect to loopback."""
     monkeypatch.setattr(challenges, "RETRY_DELAY_SECONDS", 0)
-    await authority.request("update", "config/cluster", {"path": BASE})
-    await authority.request(
+    await ca_mount.request("update", "config/cluster", {"path": BASE})
+    await ca_mount.request(
         "update", "roles/web", {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "any"}
     )
-    async with running_names() as (names, resolver), running_web() as web:
+    async with running_dns() as (names, resolver), running_web() as web:
         monkeypatch.setattr(challenges, "HTTP_PORT", web.port)
         settings = {"enabled": True, "dns_resolver": resolver, "validation_cidrs": "127.0.0.0/8"}
-        await authority.request("update", "config/acme", settings)
-        authority.dns, authority.web = names, web
-        yield authority
+        await ca_mount.request("update", "config/acme", settings)
+        ca_mount.dns, ca_mount.web = names, web
+        yield ca_mount
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ async def complete_challenges(client, order, kind="http-01"):
     for url in order["authorizations"]:
         _, authorization, _ = await client.post(url)
         challenge = next(item for item in authorization["challenges"] if item["type"] == kind)
-        proof, name = client.proof(challenge["token"]), authorization["identifier"]["value"]
+        proof, name = client.key_authorization(challenge["token"]), authorization["identifier"]["value"]
         client.mounted.web.files[f"/.well-known/acme-challenge/{challenge['token']}"] = proof
         client.mounted.dns.texts[f"_acme-challenge.{name}"] = b64(hashlib.sha256(proof.encode()).digest())
         statuses.append((await client.post(challenge["url"], {}))[1]["status"])
@@ -118,7 +118,7 @@ async def test_tls_alpn_01_requires_an_exact_challenge_certificate(acme, client,
     _, order, _ = await client.order("a.test")
     _, authorization, _ = await client.post(order["authorizations"][0])
     challenge = next(item for item in authorization["challenges"] if item["type"] == "tls-alpn-01")
-    async with running_web(ssl=alpn_context(tmp_path, "a.test", client.proof(challenge["token"]))) as web:
+    async with running_web(ssl=alpn_context(tmp_path, "a.test", client.key_authorization(challenge["token"]))) as web:
         monkeypatch.setattr(challenges, "TLS_PORT", web.port)
         assert (await client.post(challenge["url"], {}))[1]["status"] == "valid"
     _, order, _ = await client.order("a.test")
@@ -129,7 +129,9 @@ async def test_tls_alpn_01_requires_an_exact_challenge_certificate(acme, client,
     _, authorization, _ = await client.post(order["authorizations"][0])
     challenge = next(item for item in authorization["challenges"] if item["type"] == "tls-alpn-01")
     address = x509.IPAddress(ip_address("127.0.0.1"))
-    async with running_web(ssl=alpn_context(tmp_path, "a.test", client.proof(challenge["token"]), address)) as web:
+    async with running_web(
+        ssl=alpn_context(tmp_path, "a.test", client.key_authorization(challenge["token"]), address)
+    ) as web:
         monkeypatch.setattr(challenges, "TLS_PORT", web.port)
         assert (await client.post(challenge["url"], {}))[1]["status"] == "invalid", "it has another name too"
 
@@ -668,12 +670,12 @@ async def test_enabling_acme_without_eab_warns(acme):
     assert not any("eab_policy" in warning for warning in response.warnings)
 
 
-async def test_acme_requires_the_cluster_path_and_a_valid_config(authority):
+async def test_acme_requires_the_cluster_path_and_a_valid_config(ca_mount):
     with pytest.raises(BadRequest, match="'path'"):
-        await authority.request("update", "config/acme", {"enabled": True})
+        await ca_mount.request("update", "config/acme", {"enabled": True})
     with pytest.raises(NotFound):
-        await authority.request("read", "acme/directory")
+        await ca_mount.request("read", "acme/directory")
     resolvers = [{"dns_resolver": text} for text in ("name", "999.0.0.1:53", "[10.0.0.1:53", "10.0.0.1:99999")]
     for fields in ({"eab_policy": "odd"}, {"default_directory_policy": "role:none"}, *resolvers):
         with pytest.raises(BadRequest):
-            await authority.request("update", "config/acme", fields)
+            await ca_mount.request("update", "config/acme", fields)

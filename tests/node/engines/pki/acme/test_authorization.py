@@ -21,10 +21,10 @@ BASE = "https://pki.example/v1/pki"
 
 
 @pytest.fixture
-async def client(authority):
-    await authority.request("update", "config/cluster", {"path": BASE})
-    await authority.request("update", "config/acme", {"enabled": True})
-    return await register(authority)
+async def client(ca_mount):
+    await ca_mount.request("update", "config/cluster", {"path": BASE})
+    await ca_mount.request("update", "config/acme", {"enabled": True})
+    return await register(ca_mount)
 
 
 async def register(mount):
@@ -52,19 +52,19 @@ async def expect_problem(client, url, payload=None):
     return problem["type"].rpartition(":")[2]
 
 
-async def test_account_url_of_another_account_is_rejected(authority, client):
-    assert await expect_problem(await register(authority), client.kid, {"status": "deactivated"}) == "unauthorized"
+async def test_account_url_of_another_account_is_rejected(ca_mount, client):
+    assert await expect_problem(await register(ca_mount), client.kid, {"status": "deactivated"}) == "unauthorized"
 
 
-async def test_authorization_and_order_of_another_account_are_not_found(authority, client):
+async def test_authorization_and_order_of_another_account_are_not_found(ca_mount, client):
     order = await create_ready_order(client)
-    other = await register(authority)
+    other = await register(ca_mount)
     assert (await other.post(order["authorizations"][0], {"status": "deactivated"}))[0] == 404
     assert (await other.post(order["finalize"], {"csr": make_csr(["a.test"])}))[0] == 404
 
 
-async def test_account_is_unknown_at_another_directory(authority, client):
-    await authority.request("update", "roles/web", {"allow_any_name": True})
+async def test_account_is_unknown_at_another_directory(ca_mount, client):
+    await ca_mount.request("update", "roles/web", {"allow_any_name": True})
     client.directory = "roles/web/acme"
     client.kid = client.kid.replace("/acme/", "/roles/web/acme/")
     assert await expect_problem(client, "orders") == "accountDoesNotExist"
@@ -82,9 +82,9 @@ async def test_wildcard_cannot_be_validated_over_http(client):
     assert (await client.post(url))[0] == 404
 
 
-async def test_expired_order_is_not_finalized(authority, client):
+async def test_expired_order_is_not_finalized(ca_mount, client):
     order = await create_ready_order(client)
-    authority.clock.advance(orders.ORDER_TTL_SECONDS)
+    ca_mount.clock.advance(orders.ORDER_TTL_SECONDS)
     client.nonce = ""
     assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "orderNotReady"
 
@@ -95,29 +95,29 @@ async def test_order_with_a_deactivated_authorization_is_not_finalized(client):
     assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "orderNotReady"
 
 
-async def test_account_revoked_during_the_signing_gets_no_certificate(authority, client, monkeypatch):
+async def test_account_revoked_during_the_signing_gets_no_certificate(ca_mount, client, monkeypatch):
     order = await create_ready_order(client)
-    run_steps = authority.engine.run_steps
+    run_steps = ca_mount.engine.run_steps
 
     async def revoke_account(*arguments):
         key_id = client.kid.rpartition("/")[2]
-        await authority.request("update", f"acme/mgmt/account/keyid/{key_id}", {"status": "revoked"})
+        await ca_mount.request("update", f"acme/mgmt/account/keyid/{key_id}", {"status": "revoked"})
         return await run_steps(*arguments)
 
-    monkeypatch.setattr(authority.engine, "run_steps", revoke_account)
+    monkeypatch.setattr(ca_mount.engine, "run_steps", revoke_account)
     assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "unauthorized"
 
 
-async def test_authorization_deactivated_during_the_signing_gets_no_certificate(authority, client, monkeypatch):
+async def test_authorization_deactivated_during_the_signing_gets_no_certificate(ca_mount, client, monkeypatch):
     order = await create_ready_order(client)
-    run_steps = authority.engine.run_steps
+    run_steps = ca_mount.engine.run_steps
 
     async def deactivate(*arguments):
         client.nonce = ""
         await client.post(order["authorizations"][0], {"status": "deactivated"})
         return await run_steps(*arguments)
 
-    monkeypatch.setattr(authority.engine, "run_steps", deactivate)
+    monkeypatch.setattr(ca_mount.engine, "run_steps", deactivate)
     assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "orderNotReady"
 
 
@@ -147,8 +147,8 @@ async def test_order_stays_ready_while_the_external_key_cannot_sign(monkeypatch)
 
 
 @pytest.mark.parametrize("fault", ["account", "url", "old key", "signature", "key in use"])
-async def test_invalid_key_change_keeps_the_old_key(authority, client, fault):
-    other = await register(authority)
+async def test_invalid_key_change_keeps_the_old_key(ca_mount, client, fault):
+    other = await register(ca_mount)
     key = other.key if fault == "key in use" else ECKey.generate_key("P-256")
     header = {
         "alg": "ES256",
@@ -164,13 +164,13 @@ async def test_invalid_key_change_keeps_the_old_key(authority, client, fault):
     assert (await client.post("orders"))[0] == 200
 
 
-async def test_external_binding_for_another_key_is_rejected(authority, client):
-    binding = client.bind(await authority.body("update", "acme/new-eab"))
-    assert (await Client(authority, BASE).register(externalAccountBinding=binding))[0] == 403
+async def test_external_binding_for_another_key_is_rejected(ca_mount, client):
+    binding = client.bind(await ca_mount.body("update", "acme/new-eab"))
+    assert (await Client(ca_mount, BASE).register(externalAccountBinding=binding))[0] == 403
 
 
-async def test_key_revokes_its_own_certificate_but_not_another_with_the_same_serial_number(authority, client):
-    owner, other = Client(authority, BASE), Client(authority, BASE)
+async def test_key_revokes_its_own_certificate_but_not_another_with_the_same_serial_number(ca_mount, client):
+    owner, other = Client(ca_mount, BASE), Client(ca_mount, BASE)
     order = await create_ready_order(client)
     _, order, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"], owner.key.get_op_key("sign"))})
     issued = x509.load_pem_x509_certificate((await client.post(order["certificate"]))[1])

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.samples import keys
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 
 from strongroom_node.engines.pki import chains
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
@@ -35,8 +35,8 @@ async def issue(pki, **role):
 )
 @pytest.mark.parametrize("order", ["key first", "key last", "root alone first"])
 async def test_the_issuer_with_a_key_becomes_the_default(pki, path, order):
-    root = Authority()
-    issuing = Authority("Issuing", root)
+    root = SampleCA()
+    issuing = SampleCA("Issuing", root)
     if order == "root alone first":
         await import_bundle(pki, root.pem, path=path)
     if order != "key last":
@@ -48,18 +48,18 @@ async def test_the_issuer_with_a_key_becomes_the_default(pki, path, order):
 
 
 async def test_default_issuer_with_a_key_changes_only_with_default_follows_latest_issuer(pki):
-    first, second, third = (Authority(name) for name in "ABC")
-    await import_bundle(pki, Authority("Keyless").pem, first.pem, first.key_pem, first.pem, first.key_pem)
+    first, second, third = (SampleCA(name) for name in "ABC")
+    await import_bundle(pki, SampleCA("Keyless").pem, first.pem, first.key_pem, first.pem, first.key_pem)
     await import_bundle(pki, second.pem, second.key_pem)
     assert (await issue(pki))["issuing_ca"] == first.pem.strip()
     await pki.request("update", "config/issuers", {"default_follows_latest_issuer": True})
-    await import_bundle(pki, third.pem, third.key_pem, Authority("Keyless").pem)
+    await import_bundle(pki, third.pem, third.key_pem, SampleCA("Keyless").pem)
     assert (await issue(pki))["issuing_ca"] == third.pem.strip()
     assert len((await pki.body("list", "issuers"))["keys"]) == 5
 
 
 async def test_a_ca_restricted_to_pss_is_rejected_with_its_key(pki):
-    root = Authority(key=keys.rsa_key())
+    root = SampleCA(key=keys.rsa_key())
     certificate = encode_pem("CERTIFICATE", keys.replace_key(root.certificate, keys.pss_public(root.key)))
     for pems in ([keys.pss_private(root.key)], [certificate, keys.pss_private(root.key)], [certificate, root.key_pem]):
         with pytest.raises(BadRequest, match="restricted to RSA-PSS"):
@@ -71,7 +71,7 @@ async def test_a_ca_restricted_to_pss_is_rejected_with_its_key(pki):
 
 
 async def test_a_ca_without_crl_sign_warns_and_publishes_no_crl(pki):
-    root = Authority(extensions=[CERT_SIGN_ONLY])
+    root = SampleCA(extensions=[CERT_SIGN_ONLY])
     response = await import_bundle(pki, root.pem, root.key_pem)
     assert any("cRLSign" in warning for warning in response.warnings)
     for operation, fields in (("read", {}), ("update", {"issuer_name": "old"})):
@@ -85,7 +85,7 @@ async def test_a_ca_without_crl_sign_warns_and_publishes_no_crl(pki):
 
 
 async def test_crl_sign_warning_is_given_when_the_key_is_imported(pki):
-    root, unrestricted = Authority(extensions=[CERT_SIGN_ONLY]), Authority("No key usage")
+    root, unrestricted = SampleCA(extensions=[CERT_SIGN_ONLY]), SampleCA("No key usage")
     response = await import_bundle(pki, root.pem, unrestricted.pem, unrestricted.key_pem)
     assert not any("cRLSign" in warning for warning in response.warnings)
     response = await import_bundle(pki, root.key_pem, path="keys/import")
@@ -94,7 +94,7 @@ async def test_crl_sign_warning_is_given_when_the_key_is_imported(pki):
 
 @pytest.mark.parametrize("operation", ["update", "patch"])
 async def test_self_in_a_manual_chain_resolves_to_the_issuer(pki, operation):
-    own, other = (await import_bundle(pki, Authority("A").pem, Authority("B").pem)).data["imported_issuers"]
+    own, other = (await import_bundle(pki, SampleCA("A").pem, SampleCA("B").pem)).data["imported_issuers"]
     assert (await pki.body(operation, f"issuer/{other}", {"manual_chain": f"self,{own}"}))["manual_chain"] == [
         other,
         own,
@@ -112,19 +112,19 @@ async def test_an_invalid_key_is_not_imported(pki, path):
             await import_bundle(pki, text, path=path)
 
 
-async def test_a_diffie_hellman_key_is_rejected_by_its_algorithm(authority):
-    certificate = encode_pem("CERTIFICATE", keys.replace_key(Authority().certificate, keys.DH_PUBLIC))
+async def test_a_diffie_hellman_key_is_rejected_by_its_algorithm(ca_mount):
+    certificate = encode_pem("CERTIFICATE", keys.replace_key(SampleCA().certificate, keys.DH_PUBLIC))
     with pytest.raises(BadRequest, match="unknown key type"):
-        await import_bundle(authority, certificate)
+        await import_bundle(ca_mount, certificate)
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(ec.generate_private_key(ec.SECP256R1()), SHA256())
     with pytest.raises(BadRequest, match="unknown key type"):
-        await authority.request(
+        await ca_mount.request(
             "update", "sign-verbatim", {"csr": encode_pem("CERTIFICATE REQUEST", keys.replace_key(csr, keys.DH_PUBLIC))}
         )
 
 
 async def test_revoke_with_key_needs_more_than_the_public_key(pki):
-    root = Authority()
+    root = SampleCA()
     await import_bundle(pki, root.pem, root.key_pem)
     leaf = root.issue(key=keys.rsa_key())
     for text, reason in (
@@ -149,8 +149,8 @@ async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monke
 
     monkeypatch.setattr(ParsedCertificate, "is_signed_by", record)
     for _ in range(2):
-        roots = [Authority() for _ in range(4)]  # the same subject, so each is a possible parent of every child
-        children = [Authority("Child", root) for root in roots]
+        roots = [SampleCA() for _ in range(4)]  # the same subject, so each is a possible parent of every child
+        children = [SampleCA("Child", root) for root in roots]
         response = await import_bundle(pki, *(item.pem for item in (*children, *roots)))
     ids = response.data["imported_issuers"]
     for issuer_id, child in zip(ids, children, strict=False):
@@ -161,8 +161,8 @@ async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monke
 
 
 async def test_concurrently_imported_issuers_are_linked_in_their_chains(pki):
-    root = Authority()
-    child = Authority("Child", root)
+    root = SampleCA()
+    child = SampleCA("Child", root)
     response, *_ = await asyncio.gather(*(import_bundle(pki, item.pem) for item in (child, root, root)))
     issuer = await pki.body("read", f"issuer/{next(iter(response.data['mapping']))}")
     assert issuer["ca_chain"] == [child.pem, root.pem]
@@ -171,13 +171,12 @@ async def test_concurrently_imported_issuers_are_linked_in_their_chains(pki):
 
 def build_mesh():
     """Return two roots that cross-sign each other, a renewed root, a namesake, and an intermediate of each."""
-    first, second = Authority("One"), Authority("Two", days=11)
-    variants = [Authority("One", second, key=first.key, days=12), Authority("Two", first, key=second.key, days=13)]
-    variants += [Authority("One", key=first.key, days=14), Authority("One", days=15)]
-    authorities = [first, second, *variants, Authority("Below", first, days=8), Authority("Below", second, days=9)]
+    first, second = SampleCA("One"), SampleCA("Two", days=11)
+    variants = [SampleCA("One", second, key=first.key, days=12), SampleCA("Two", first, key=second.key, days=13)]
+    variants += [SampleCA("One", key=first.key, days=14), SampleCA("One", days=15)]
+    authorities = [first, second, *variants, SampleCA("Below", first, days=8), SampleCA("Below", second, days=9)]
     return {
-        str(number): ParsedCertificate(encode_der(authority.certificate))
-        for number, authority in enumerate(authorities)
+        str(number): ParsedCertificate(encode_der(ca_mount.certificate)) for number, ca_mount in enumerate(authorities)
     }
 
 
@@ -197,6 +196,6 @@ def test_updated_chains_equal_chains_built_from_scratch(steps):
 
 @pytest.mark.parametrize("path", ["crl", "crl/delta"])
 async def test_an_issuer_without_a_key_has_no_crl(pki, path):
-    await import_bundle(pki, Authority().pem)
+    await import_bundle(pki, SampleCA().pem)
     with pytest.raises(NotFound, match="unable to find CRL for issuer"):
         await pki.request("read", f"issuer/default/{path}")

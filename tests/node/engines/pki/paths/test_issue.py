@@ -29,9 +29,9 @@ ROLE = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": 
 
 
 @pytest.fixture
-async def role(authority):
+async def role(ca_mount):
     async def write(**fields):
-        return await authority.body("update", "roles/r", {**ROLE, **fields})
+        return await ca_mount.body("update", "roles/r", {**ROLE, **fields})
 
     await write()
     return write
@@ -80,7 +80,7 @@ def test_dns_constraints_match_permitted_and_excluded_subtrees():
     assert DNSConstraints(permitted=("",), excluded=(".b.test",)).find_violations(hosts) == ["b.test"]
 
 
-async def test_concurrent_requests_run_each_issuance_step_as_a_batch(authority, role, monkeypatch):
+async def test_concurrent_requests_run_each_issuance_step_as_a_batch(ca_mount, role, monkeypatch):
     """Batching lowers the cost per request; see `BatchScheduler`."""
     steps = []
     for owner, name in (
@@ -100,28 +100,28 @@ async def test_concurrent_requests_run_each_issuance_step_as_a_batch(authority, 
         ("sign/r", {"csr": build_csr_pem()}, ("verify_signature", "evaluate_request", "sign")),
     ):
         steps.clear()
-        await asyncio.gather(*(authority.request("update", path, fields) for _ in range(3)))
+        await asyncio.gather(*(ca_mount.request("update", path, fields) for _ in range(3)))
         assert steps == [name for name in expected for _ in range(3)]
 
 
-async def test_issuer_revoked_during_key_generation_signs_nothing(authority, role, monkeypatch):
+async def test_issuer_revoked_during_key_generation_signs_nothing(ca_mount, role, monkeypatch):
     """This must also hold with `no_store`, where no transaction rechecks the issuer."""
     await role(no_store=True)
     generate = issue.generate_private_key
 
     async def revoke_then_generate(*args):
-        await authority.request("update", "issuer/default/revoke")
+        await ca_mount.request("update", "issuer/default/revoke")
         return await generate(*args)
 
     monkeypatch.setattr(issue, "generate_private_key", revoke_then_generate)
-    await expect_rejection(authority, "may not be used for issuing-certificates", common_name="a.example.com")
+    await expect_rejection(ca_mount, "may not be used for issuing-certificates", common_name="a.example.com")
 
 
-async def test_dry_run_reports_an_unresolvable_aia_url_template(authority, role):
+async def test_dry_run_reports_an_unresolvable_aia_url_template(ca_mount, role):
     urls = {"enable_templating": True, "ocsp_servers": "{{cluster_path}}/ocsp"}
-    await authority.request("update", "config/urls", urls)
+    await ca_mount.request("update", "config/urls", urls)
     for options in ({}, {"dry_run": True}):
-        await expect_rejection(authority, "see config/cluster", common_name="a.example.com", **options)
+        await expect_rejection(ca_mount, "see config/cluster", common_name="a.example.com", **options)
 
 
 def build_raw_extension(number, value):
@@ -129,24 +129,24 @@ def build_raw_extension(number, value):
 
 
 @pytest.mark.parametrize("path", ["sign/r", "sign-verbatim", "root/sign-intermediate"])
-async def test_unknown_csr_extension_is_copied_verbatim_or_dropped(authority, role, path):
+async def test_unknown_csr_extension_is_copied_verbatim_or_dropped(ca_mount, role, path):
     tls_feature = build_raw_extension("1.3.6.1.5.5.7.1.24", "3003020101")
     fields = {"csr": build_csr_pem(extensions=[tls_feature]), "ttl": "1h", "use_csr_values": True, "format": "der"}
-    issued = decode_base64((await authority.body("update", path, fields))["certificate"])
+    issued = decode_base64((await ca_mount.body("update", path, fields))["certificate"])
     copied = ParsedCertificate(issued).extensions.get(tls_feature[0].oid)
     assert (copied and copied.value) == (None if path == "sign/r" else tls_feature[0].value)
 
 
 @pytest.mark.parametrize("path", ["sign-verbatim", "sign-verbatim/r", "root/sign-intermediate"])
-async def test_unparsable_certificate_is_not_issued(authority, role, path):
+async def test_unparsable_certificate_is_not_issued(ca_mount, role, path):
     await role(no_store=True)
     csr_pem = build_csr_pem(extensions=[build_raw_extension("2.5.29.37", "3003020101")])
-    await expect_rejection(authority, "not valid in a certificate", path, csr=csr_pem, use_csr_values=True, ttl="1h")
-    assert len((await authority.body("list", "certs/"))["keys"]) == 1, "the root"
+    await expect_rejection(ca_mount, "not valid in a certificate", path, csr=csr_pem, use_csr_values=True, ttl="1h")
+    assert len((await ca_mount.body("list", "certs/"))["keys"]) == 1, "the root"
 
 
-async def test_issue_returns_a_matching_key_certificate_and_chain(authority, role):
-    issued = await authority.body("update", "issue/r", {"common_name": "a.example.com", "ip_sans": "10.0.0.1"})
+async def test_issue_returns_a_matching_key_certificate_and_chain(ca_mount, role):
+    issued = await ca_mount.body("update", "issue/r", {"common_name": "a.example.com", "ip_sans": "10.0.0.1"})
     certificate, key = load_certificate(issued), load_pem_private_key(issued["private_key"].encode(), None)
     assert certificate.public_key() == key.public_key()
     assert (list_sans(certificate), [str(item) for item in list_sans(certificate, x509.IPAddress)]) == (
@@ -156,69 +156,65 @@ async def test_issue_returns_a_matching_key_certificate_and_chain(authority, rol
     issuer = x509.load_pem_x509_certificate(issued["issuing_ca"].encode())
     certificate.verify_directly_issued_by(issuer)
     assert issued["ca_chain"] == [issued["issuing_ca"]]
-    assert issued["expiration"] == int(authority.clock()) + 24 * 3600
+    assert issued["expiration"] == int(ca_mount.clock()) + 24 * 3600
     assert certificate.serial_number.bit_length() <= 159
-    minute, second = divmod(int(authority.clock()), 60)
+    minute, second = divmod(int(ca_mount.clock()), 60)
     time_prefix = minute << 8 | second
     assert certificate.serial_number >> 120 == time_prefix, "serial numbers sort by issue time"
 
 
-async def test_issue_supports_pem_bundle_der_and_removing_roots(authority, role):
+async def test_issue_supports_pem_bundle_der_and_removing_roots(ca_mount, role):
     fields = {"common_name": "a.example.com"}
-    bundle = await authority.body(
-        "update", "issue/r", {**fields, "format": "pem_bundle", "private_key_format": "pkcs8"}
-    )
+    bundle = await ca_mount.body("update", "issue/r", {**fields, "format": "pem_bundle", "private_key_format": "pkcs8"})
     assert bundle["certificate"].count("BEGIN CERTIFICATE") == 2
     assert bundle["certificate"].startswith("-----BEGIN PRIVATE KEY")
-    der = await authority.body("update", "issue/r", {**fields, "format": "der"})
+    der = await ca_mount.body("update", "issue/r", {**fields, "format": "der"})
     certificate = x509.load_der_x509_certificate(decode_base64(der["certificate"]))
     key = load_der_private_key(decode_base64(der["private_key"]), None)
     assert key.public_key() == certificate.public_key()
-    bare = await authority.body("update", "issue/r", {**fields, "remove_roots_from_chain": True})
+    bare = await ca_mount.body("update", "issue/r", {**fields, "remove_roots_from_chain": True})
     assert "ca_chain" not in bare
 
 
-async def test_rejection_names_the_violated_rule(authority, role):
-    assert await expect_rejection(authority, "not allowed by this role", common_name="example.com") == (
+async def test_rejection_names_the_violated_rule(ca_mount, role):
+    assert await expect_rejection(ca_mount, "not allowed by this role", common_name="example.com") == (
         "common name example.com not allowed by this role",
         "allow_bare_domains: example.com is one of the domains, and the role has allow_bare_domains=false",
     )
-    await expect_rejection(authority, "unknown role: none", "issue/none", common_name="a.example.com")
+    await expect_rejection(ca_mount, "unknown role: none", "issue/none", common_name="a.example.com")
 
 
-async def test_dry_run_reports_the_decision_and_stores_nothing(authority, role):
-    before = await authority.body("list", "certs")
-    data = await authority.body(
+async def test_dry_run_reports_the_decision_and_stores_nothing(ca_mount, role):
+    before = await ca_mount.body("list", "certs")
+    data = await ca_mount.body(
         "update", "issue/r", {"common_name": "evil.com", "ip_sans": "x", "ttl": "9000h", "dry_run": True}
     )
     assert data["would_issue"] is False
     assert [rejection["rule"].partition(":")[0] for rejection in data["refusals"]] == ["allowed_domains"] * 2 + [
         "ip_sans"
     ] + ["leaf_not_after_behavior"]
-    data = await authority.body("update", "issue/r", {"common_name": "a.example.com", "dry_run": True})
+    data = await ca_mount.body("update", "issue/r", {"common_name": "a.example.com", "dry_run": True})
     assert (data["would_issue"], data["hosts"], data["refusals"]) == (True, ["a.example.com"], [])
     assert "private_key" not in data
-    assert await authority.body("list", "certs") == before
+    assert await ca_mount.body("list", "certs") == before
 
 
-async def test_sign_accepts_only_names_that_the_role_allows(authority, role):
+async def test_sign_accepts_only_names_that_the_role_allows(ca_mount, role):
     text = build_csr_pem(names=[x509.DNSName("alt.example.com")])
-    signed = await authority.body("update", "sign/r", {"csr": text})
+    signed = await ca_mount.body("update", "sign/r", {"csr": text})
     assert list_sans(load_certificate(signed)) == ["alt.example.com", "csr.example.com"]
     assert "private_key" not in signed
-    await expect_rejection(authority, "evil.com not allowed", "sign/r", csr=build_csr_pem("evil.com"))
+    await expect_rejection(ca_mount, "evil.com not allowed", "sign/r", csr=build_csr_pem("evil.com"))
     await expect_rejection(
-        authority, "evil.com not allowed", "sign/r", csr=build_csr_pem(names=[x509.DNSName("evil.com")])
+        ca_mount, "evil.com not allowed", "sign/r", csr=build_csr_pem(names=[x509.DNSName("evil.com")])
     )
     await role(use_csr_common_name=False, use_csr_sans=False)
-    signed = await authority.body(
-        "update", "sign/r", {"csr": build_csr_pem("evil.com"), "common_name": "b.example.com"}
-    )
+    signed = await ca_mount.body("update", "sign/r", {"csr": build_csr_pem("evil.com"), "common_name": "b.example.com"})
     assert list_sans(load_certificate(signed)) == ["b.example.com"]
     assert load_certificate(signed).subject.rfc4514_string() == "CN=b.example.com"
 
 
-async def test_csr_extensions_cannot_request_ca_privileges(authority, role):
+async def test_csr_extensions_cannot_request_ca_privileges(ca_mount, role):
     """Extensions in a CSR must not produce a certificate that can sign certificates or CRLs."""
     extensions = [
         (x509.BasicConstraints(ca=True, path_length=None), True),
@@ -226,8 +222,8 @@ async def test_csr_extensions_cannot_request_ca_privileges(authority, role):
         (x509.ExtendedKeyUsage([x509.OID_CODE_SIGNING]), False),
     ]
     text = build_csr_pem(extensions=extensions)
-    signed = load_certificate(await authority.body("update", "sign/r", {"csr": text}))
-    verbatim = load_certificate(await authority.body("update", "sign-verbatim", {"csr": text, "ttl": "1h"}))
+    signed = load_certificate(await ca_mount.body("update", "sign/r", {"csr": text}))
+    verbatim = load_certificate(await ca_mount.body("update", "sign-verbatim", {"csr": text, "ttl": "1h"}))
     for certificate in (signed, verbatim):
         kinds = {type(extension.value) for extension in certificate.extensions}
         assert not kinds & {x509.BasicConstraints, x509.NameConstraints}
@@ -236,46 +232,46 @@ async def test_csr_extensions_cannot_request_ca_privileges(authority, role):
     assert list(verbatim.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == [x509.OID_CODE_SIGNING]
 
 
-async def test_csr_with_an_invalid_signature_or_encoding_is_rejected(authority, role):
+async def test_csr_with_an_invalid_signature_or_encoding_is_rejected(ca_mount, role):
     lines = build_csr_pem().splitlines()
     raw = bytearray(decode_base64("".join(lines[1:-1])))
     raw[-1] ^= 1
     await expect_rejection(
-        authority,
+        ca_mount,
         "request signature invalid|could not be parsed",
         "sign/r",
         csr=encode_pem("CERTIFICATE REQUEST", bytes(raw)),
     )
-    await expect_rejection(authority, "is empty", "sign/r")
-    await expect_rejection(authority, "no data", "sign/r", csr="nonsense")
-    await expect_rejection(authority, "limit of 65536", "sign/r", csr="x" * 70_000)
+    await expect_rejection(ca_mount, "is empty", "sign/r")
+    await expect_rejection(ca_mount, "no data", "sign/r", csr="nonsense")
+    await expect_rejection(ca_mount, "limit of 65536", "sign/r", csr="x" * 70_000)
 
 
-async def test_issuer_ref_in_the_body_does_not_override_the_role(authority, role):
-    other = await authority.body("update", "root/generate/internal", {"common_name": "Other", "key_type": "ec"})
+async def test_issuer_ref_in_the_body_does_not_override_the_role(ca_mount, role):
+    other = await ca_mount.body("update", "root/generate/internal", {"common_name": "Other", "key_type": "ec"})
     fields = {"common_name": "a.example.com", "issuer_ref": other["issuer_id"]}
-    issued = await authority.body("update", "issue/r", fields)
+    issued = await ca_mount.body("update", "issue/r", fields)
     assert load_certificate(issued).issuer.rfc4514_string() == "CN=Test Root"
-    issued = await authority.body("update", f"issuer/{other['issuer_id']}/issue/r", fields)
+    issued = await ca_mount.body("update", f"issuer/{other['issuer_id']}/issue/r", fields)
     assert load_certificate(issued).issuer.rfc4514_string() == "CN=Other"
 
 
-async def test_no_store_issuance_opens_no_transaction(authority, role):
+async def test_no_store_issuance_opens_no_transaction(ca_mount, role):
     """A standby can serve such a request, whereas opening a transaction forwards it to the active node."""
-    assert authority.table.match("issue/r", "update")[0].where is Where.ANY
+    assert ca_mount.table.match("issue/r", "update")[0].where is Where.ANY
     await role(no_store=True)
 
     def standby():
         raise AssertionError("a transaction was opened")
 
-    authority.engine.view = type(
-        "View", (), {"get_checked": authority.view.get_checked, "transaction": staticmethod(standby)}
+    ca_mount.engine.view = type(
+        "View", (), {"get_checked": ca_mount.view.get_checked, "transaction": staticmethod(standby)}
     )()
-    assert await authority.body("update", "issue/r", {"common_name": "a.example.com"})
+    assert await ca_mount.body("update", "issue/r", {"common_name": "a.example.com"})
 
 
-async def test_templated_aia_urls_appear_in_certificates(authority, role):
-    await authority.request(
+async def test_templated_aia_urls_appear_in_certificates(ca_mount, role):
+    await ca_mount.request(
         "update", "config/cluster", {"path": "https://x.org/v1/pki", "aia_path": "http://x.org/v1/pki"}
     )
     urls = {
@@ -284,24 +280,24 @@ async def test_templated_aia_urls_appear_in_certificates(authority, role):
         "ocsp_servers": "{{cluster_path}}/ocsp",
         "enable_templating": True,
     }
-    await authority.request("update", "config/urls", urls)
-    certificate = load_certificate(await authority.body("update", "issue/r", {"common_name": "a.example.com"}))
-    issuer = (await authority.body("read", "config/issuers"))["default"]
+    await ca_mount.request("update", "config/urls", urls)
+    certificate = load_certificate(await ca_mount.body("update", "issue/r", {"common_name": "a.example.com"}))
+    issuer = (await ca_mount.body("read", "config/issuers"))["default"]
     access = certificate.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
     assert [item.access_location.value for item in access] == [
         "https://x.org/v1/pki/ocsp",
         f"http://x.org/v1/pki/issuer/{issuer}/der",
     ]
     for wrong in ("no url", "https://", "{{nothing}}", "http://x y/"):
-        await expect_rejection(authority, "invalid URL", "config/urls", ocsp_servers=[wrong])
+        await expect_rejection(ca_mount, "invalid URL", "config/urls", ocsp_servers=[wrong])
 
 
-async def test_index_keys_written_at_issuance_match_the_parsed_certificate(authority):
+async def test_index_keys_written_at_issuance_match_the_parsed_certificate(ca_mount):
     """Issuance indexes the names without parsing the certificate, but tidy parses it to delete the index keys."""
-    await authority.request("update", "roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
-    before = set(authority.view.walk("name"))
+    await ca_mount.request("update", "roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
+    before = set(ca_mount.view.walk("name"))
     names = {"alt_names": "B.example.com,*.c.example.com,x@example.com", "ip_sans": "10.0.0.1,2001:DB8:0:0::1"}
-    issued = await authority.body("update", "issue/any", {"common_name": "A.example.com", **names})
+    issued = await ca_mount.body("update", "issue/any", {"common_name": "A.example.com", **names})
     certificate = x509.load_pem_x509_certificate(issued["certificate"].encode())
     serial = issued["serial_number"].replace(":", "")
     keys = {
@@ -309,7 +305,7 @@ async def test_index_keys_written_at_issuance_match_the_parsed_certificate(autho
         for key in build_index_keys(0, serial, extract_indexed_names(ParsedCertificate(encode_der(certificate))))
         if key.startswith("name/")
     }
-    assert set(authority.view.walk("name")) - before == keys
+    assert set(ca_mount.view.walk("name")) - before == keys
     assert len(keys) == 5
 
 
@@ -338,15 +334,15 @@ async def test_role_in_the_body_of_sign_verbatim_needs_a_policy_for_its_path():
         assert isinstance(await node.expect_error(*request, csr=csr, role="web2"), PermissionDenied)
 
 
-async def test_sign_self_issued_rejects_a_leaf_and_an_intermediate(authority):
+async def test_sign_self_issued_rejects_a_leaf_and_an_intermediate(ca_mount):
     key = ec.generate_private_key(ec.SECP256R1())
     subject, other = (x509.Name.from_rfc4514_string(name) for name in ("CN=a", "CN=b"))
-    now = datetime.fromtimestamp(authority.clock(), UTC)
+    now = datetime.fromtimestamp(ca_mount.clock(), UTC)
     for issuer, is_ca, message in ((subject, False, "not a CA certificate"), (other, True, "not self-issued")):
         builder = x509.CertificateBuilder(issuer, subject, key.public_key(), 1, now, now + timedelta(1))
         certificate = builder.add_extension(x509.BasicConstraints(is_ca, None), critical=True).sign(key, SHA256())
         with pytest.raises(BadRequest, match=message):
-            await authority.request(
+            await ca_mount.request(
                 "update", "root/sign-self-issued", {"certificate": certificate.public_bytes(Encoding.PEM).decode()}
             )
 

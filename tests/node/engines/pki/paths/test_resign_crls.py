@@ -21,14 +21,14 @@ async def sign_crl(pki, *entries, **fields):
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_sign_revocation_list_includes_the_entries_and_extensions(authority):
+async def test_sign_revocation_list_includes_the_entries_and_extensions(ca_mount):
     extensions = [{"id": "1.2.3.4", "critical": True, "value": encode_base64(b"\x05\x00")}]
     entries = (("0a:0b", EARLY, {"extensions": [SUPERSEDED]}), ("0c", 1_675_209_600, {}))
     text = await sign_crl(
-        authority, *entries, crl_number=7, delta_crl_base_number=3, extensions=extensions, next_update="1h"
+        ca_mount, *entries, crl_number=7, delta_crl_base_number=3, extensions=extensions, next_update="1h"
     )
     crl = x509.load_pem_x509_crl(text.encode())
-    issuer = x509.load_der_x509_certificate((await authority.request("read", "ca")).raw.body)
+    issuer = x509.load_der_x509_certificate((await ca_mount.request("read", "ca")).raw.body)
     assert crl.is_signature_valid(issuer.public_key())
     assert {entry.serial_number: len(entry.extensions) for entry in crl} == {0x0A0B: 1, 0x0C: 0}
     assert crl.get_revoked_certificate_by_serial_number(0x0A0B).extensions[0].value.reason.value == "superseded"
@@ -40,10 +40,10 @@ async def test_sign_revocation_list_includes_the_entries_and_extensions(authorit
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_resign_crls_merges_entries_and_keeps_the_oldest_revocation_time(authority):
-    first = await sign_crl(authority, ("01", EARLY, {"extensions": [SUPERSEDED]}), ("02", LATE, {}))
-    second = await sign_crl(authority, ("02", EARLY, {}), ("03", LATE, {}))
-    response = await authority.request("update", RESIGN, {"crls": [first, second], "crl_number": 1, "format": "der"})
+async def test_resign_crls_merges_entries_and_keeps_the_oldest_revocation_time(ca_mount):
+    first = await sign_crl(ca_mount, ("01", EARLY, {"extensions": [SUPERSEDED]}), ("02", LATE, {}))
+    second = await sign_crl(ca_mount, ("02", EARLY, {}), ("03", LATE, {}))
+    response = await ca_mount.request("update", RESIGN, {"crls": [first, second], "crl_number": 1, "format": "der"})
     crl = x509.load_der_x509_crl(decode_base64(response.data["crl"]))
     assert {entry.serial_number: f"{entry.revocation_date_utc:%m}" for entry in crl} == {1: "01", 2: "01", 3: "02"}
     assert response.warnings == [
@@ -51,16 +51,16 @@ async def test_resign_crls_merges_entries_and_keeps_the_oldest_revocation_time(a
     ]
 
 
-async def test_resign_crls_rejects_another_issuer_and_too_many_entries(authority, monkeypatch):
-    own = await sign_crl(authority, ("01", EARLY, {}), ("02", EARLY, {}))
-    other = await authority.body(
+async def test_resign_crls_rejects_another_issuer_and_too_many_entries(ca_mount, monkeypatch):
+    own = await sign_crl(ca_mount, ("01", EARLY, {}), ("02", EARLY, {}))
+    other = await ca_mount.body(
         "update", "root/rotate/internal", {"common_name": "Other", "key_type": "ec", "ttl": "700h"}
     )
     with pytest.raises(BadRequest, match="CRL index: 0 was not signed by requested issuer"):
-        await authority.request("update", f"issuer/{other['issuer_id']}/resign-crls", {"crls": [own]})
+        await ca_mount.request("update", f"issuer/{other['issuer_id']}/resign-crls", {"crls": [own]})
     monkeypatch.setattr(resign_crls, "ENTRIES_MAX", 1)
     with pytest.raises(BadRequest, match="at most 1 entries"):
-        await authority.request("update", RESIGN, {"crls": [own]})
+        await ca_mount.request("update", RESIGN, {"crls": [own]})
 
 
 @pytest.mark.parametrize(
@@ -82,12 +82,12 @@ async def test_resign_crls_rejects_another_issuer_and_too_many_entries(authority
         ({"extensions": [{"id": "one", "value": "BQA="}]}, "an extension needs an id"),
     ],
 )
-async def test_invalid_sign_revocation_list_request_is_rejected(authority, fields, reason):
+async def test_invalid_sign_revocation_list_request_is_rejected(ca_mount, fields, reason):
     with pytest.raises(BadRequest, match=reason):
-        await authority.request("update", LIST, fields)
+        await ca_mount.request("update", LIST, fields)
 
 
-async def test_resign_crls_rejects_an_unparsable_crl(authority):
+async def test_resign_crls_rejects_an_unparsable_crl(ca_mount):
     for text in ("x", "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----"):
         with pytest.raises(BadRequest, match="failed decoding crl 0"):
-            await authority.request("update", RESIGN, {"crls": [text]})
+            await ca_mount.request("update", RESIGN, {"crls": [text]})

@@ -12,14 +12,14 @@ DAY = 86400
 
 
 @pytest.fixture
-async def issue(authority):
-    await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec"})
-    await authority.request("update", "roles/s", {"allow_any_name": True, "key_type": "ec"})
+async def issue(ca_mount):
+    await ca_mount.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec"})
+    await ca_mount.request("update", "roles/s", {"allow_any_name": True, "key_type": "ec"})
 
     async def issue_certificate(names, days, role="r"):
         first, _, rest = names.partition(",")
         fields = {"common_name": first, "alt_names": rest, "ttl": f"{days * 24}h"}
-        return (await authority.body("update", f"issue/{role}", fields))["serial_number"]
+        return (await ca_mount.body("update", f"issue/{role}", fields))["serial_number"]
 
     return issue_certificate
 
@@ -28,75 +28,75 @@ async def search_inventory(pki, **query):
     return (await pki.body("read", "inventory", query))["keys"]
 
 
-async def test_inventory_filters_by_name_role_issuer_and_expiry(authority, issue):
+async def test_inventory_filters_by_name_role_issuer_and_expiry(ca_mount, issue):
     first, second, third = (
         await issue("a.example.com", 3),
         await issue("b.example.com,x.org", 2, "s"),
         await issue("c.org", 1),
     )
-    assert set(await search_inventory(authority, name="example.com")) == {first, second}
-    assert await search_inventory(authority, name="X.org") == [second]
-    assert await search_inventory(authority, role="s") == [second]
-    assert await search_inventory(authority, name="le.com") == []
-    assert (await search_inventory(authority))[:3] == [third, second, first], "results are ordered by expiry"
-    soon = format_timestamp(int(authority.clock()) + int(2.5 * DAY))
-    assert await search_inventory(authority, ends_before=soon) == [third, second]
-    issuer = (await authority.body("read", "config/issuers"))["default"]
-    assert set(await search_inventory(authority, issuer=issuer, name="org")) == {second, third}
+    assert set(await search_inventory(ca_mount, name="example.com")) == {first, second}
+    assert await search_inventory(ca_mount, name="X.org") == [second]
+    assert await search_inventory(ca_mount, role="s") == [second]
+    assert await search_inventory(ca_mount, name="le.com") == []
+    assert (await search_inventory(ca_mount))[:3] == [third, second, first], "results are ordered by expiry"
+    soon = format_timestamp(int(ca_mount.clock()) + int(2.5 * DAY))
+    assert await search_inventory(ca_mount, ends_before=soon) == [third, second]
+    issuer = (await ca_mount.body("read", "config/issuers"))["default"]
+    assert set(await search_inventory(ca_mount, issuer=issuer, name="org")) == {second, third}
     for query in ({"ends_before": "soon"}, {"issuer": "none"}, {"name": "no name"}):
         with pytest.raises(BadRequest):
-            await search_inventory(authority, **query)
+            await search_inventory(ca_mount, **query)
 
 
-async def test_inventory_and_certificate_lists_are_paginated(authority, issue):
+async def test_inventory_and_certificate_lists_are_paginated(ca_mount, issue):
     serials = {await issue("a.example.com", 2) for _ in range(5)}
     seen, after = [], ""
     while True:
-        page = await authority.body("read", "inventory", {"name": "example.com", "limit": 2, "after": after})
+        page = await ca_mount.body("read", "inventory", {"name": "example.com", "limit": 2, "after": after})
         seen += page["keys"]
         if not (after := page["after"]):
             break
     assert (len(seen), set(seen)) == (5, serials)
-    listed = await authority.body("list", "certs", {"limit": 2})
-    rest = await authority.body("list", "certs", {"after": listed["keys"][-1]})
+    listed = await ca_mount.body("list", "certs", {"limit": 2})
+    rest = await ca_mount.body("list", "certs", {"after": listed["keys"][-1]})
     assert serials < {*listed["keys"], *rest["keys"]}
-    details = await authority.body("list", "certs/detailed")
+    details = await ca_mount.body("list", "certs/detailed")
     assert details["key_info"][seen[0]]["names"] == ["a.example.com"]
 
 
-async def test_paginated_search_finds_matches_behind_certificates_with_many_names(authority, issue, monkeypatch):
+async def test_paginated_search_finds_matches_behind_certificates_with_many_names(ca_mount, issue, monkeypatch):
     monkeypatch.setattr(search, "DETAILS_MAX", 4)
     monkeypatch.setattr(search, "SCAN_KEYS_MAX", 3)
     for _ in range(3):
         await issue("a.example.com,b.example.com,c.example.com", 2)
     expected, seen, after = {await issue("z.example.com", 2, "s")}, [], ""
     while True:
-        page = await authority.body("read", "inventory", {"name": "example.com", "role": "s", "after": after})
+        page = await ca_mount.body("read", "inventory", {"name": "example.com", "role": "s", "after": after})
         seen += page["keys"]
         if not (after := page["after"]):
             break
     assert set(seen) == expected
 
 
-async def test_unreplaced_filter_needs_a_successor_that_covers_all_names(authority, issue):
+async def test_unreplaced_filter_needs_a_successor_that_covers_all_names(ca_mount, issue):
     old, other = await issue("a.example.com,b.example.com", 2), await issue("c.example.com", 2)
-    assert set(await search_inventory(authority, unreplaced=True, name="example.com")) == {old, other}
+    assert set(await search_inventory(ca_mount, unreplaced=True, name="example.com")) == {old, other}
     partial = await issue("a.example.com", 9)
-    assert set(await search_inventory(authority, unreplaced=True, name="example.com")) == {old, other, partial}
+    assert set(await search_inventory(ca_mount, unreplaced=True, name="example.com")) == {old, other, partial}
     complete = await issue("b.example.com,a.example.com,d.example.com", 10)
-    assert set(await search_inventory(authority, unreplaced=True, name="example.com")) == {other, complete}
-    await authority.request("update", "revoke", {"serial_number": complete})
-    assert old in await search_inventory(authority, unreplaced=True, name="example.com")
+    assert set(await search_inventory(ca_mount, unreplaced=True, name="example.com")) == {other, complete}
+    await ca_mount.request("update", "revoke", {"serial_number": complete})
+    assert old in await search_inventory(ca_mount, unreplaced=True, name="example.com")
 
 
-async def test_unreplaced_filter_finds_successors_despite_many_subdomains(authority, issue, monkeypatch):
+async def test_unreplaced_filter_finds_successors_despite_many_subdomains(ca_mount, issue, monkeypatch):
     """The search also lists the successors of a name only once, however many certificates have that name."""
     monkeypatch.setattr(search, "SUCCESSORS_MAX", 2)
     for name in ("x", "y", "z"):
         await issue(f"{name}.example.com", 1)
     for _ in range(5):
         await issue("example.com", 2)
-    authority.clock.advance(60)
+    ca_mount.clock.advance(60)
     last, listed, list_page = await issue("example.com", 3), [], StorageView.list_page
 
     def count(view, path, *page):
@@ -104,55 +104,55 @@ async def test_unreplaced_filter_finds_successors_despite_many_subdomains(author
         return list_page(view, path, *page)
 
     monkeypatch.setattr(StorageView, "list_page", count)
-    serials = await search_inventory(authority, unreplaced=True, name="example.com")
+    serials = await search_inventory(ca_mount, unreplaced=True, name="example.com")
     assert (len(serials), last in serials) == (4, True)
     assert listed.count("name/com/example/") == 1
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_tidy_deletes_only_expired_certificates(authority, issue, monkeypatch):
+async def test_tidy_deletes_only_expired_certificates(ca_mount, issue, monkeypatch):
     monkeypatch.setattr(tidy, "PAGE_MAX", 2)
     expired = [await issue(f"{number}.example.com", 1) for number in range(5)]
     valid, revoked = await issue("x.example.com", 9), await issue("y.example.com", 1)
-    await authority.request("update", "revoke", {"serial_number": revoked})
-    authority.clock.advance(2 * DAY)
+    await ca_mount.request("update", "revoke", {"serial_number": revoked})
+    ca_mount.clock.advance(2 * DAY)
     options = {"tidy_cert_store": True, "safety_buffer": "3d"}
-    assert (await authority.request("update", "tidy", options)).status == 202
-    assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 0
-    await authority.request("update", "tidy", {**options, "safety_buffer": "1h"})
-    status = await authority.body("read", "tidy-status")
+    assert (await ca_mount.request("update", "tidy", options)).status == 202
+    assert (await ca_mount.body("read", "tidy-status"))["cert_store_deleted_count"] == 0
+    await ca_mount.request("update", "tidy", {**options, "safety_buffer": "1h"})
+    status = await ca_mount.body("read", "tidy-status")
     assert (status["state"], status["cert_store_deleted_count"], status["revoked_cert_deleted_count"]) == (
         "Finished",
         5,
         0,
     )
-    listed = (await authority.body("list", "certs"))["keys"]
+    listed = (await ca_mount.body("list", "certs"))["keys"]
     assert {valid, revoked} < set(listed)
     assert not set(expired) & set(listed)
-    await authority.request("update", "tidy", {"tidy_revoked_certs": True, "safety_buffer": "1h"})
-    assert await authority.body("list", "certs/revoked") == {}
-    assert authority.view.walk("name") == [f"com/example/x/{valid.replace(':', '')}"]
+    await ca_mount.request("update", "tidy", {"tidy_revoked_certs": True, "safety_buffer": "1h"})
+    assert await ca_mount.body("list", "certs/revoked") == {}
+    assert ca_mount.view.walk("name") == [f"com/example/x/{valid.replace(':', '')}"]
 
 
-async def test_tidy_resumes_in_the_background_and_can_be_cancelled(authority, issue, monkeypatch):
+async def test_tidy_resumes_in_the_background_and_can_be_cancelled(ca_mount, issue, monkeypatch):
     monkeypatch.setattr(tidy, "REQUEST_BUDGET_SECONDS", 0)
     await issue("a.example.com", 1)
-    authority.clock.advance(9 * DAY)
-    await authority.request("update", "tidy", {"tidy_cert_store": True})
-    assert (await authority.body("read", "tidy-status"))["state"] == "Running"
-    assert (await authority.body("update", "tidy-cancel"))["state"] == "Cancelled"
-    await authority.request("update", "tidy", {"tidy_cert_store": True})
-    await tidy.run_periodic_tidy(authority.engine)
-    assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
+    ca_mount.clock.advance(9 * DAY)
+    await ca_mount.request("update", "tidy", {"tidy_cert_store": True})
+    assert (await ca_mount.body("read", "tidy-status"))["state"] == "Running"
+    assert (await ca_mount.body("update", "tidy-cancel"))["state"] == "Cancelled"
+    await ca_mount.request("update", "tidy", {"tidy_cert_store": True})
+    await tidy.run_periodic_tidy(ca_mount.engine)
+    assert (await ca_mount.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_auto_tidy_runs_periodically_and_requires_an_operation(authority, issue):
+async def test_auto_tidy_runs_periodically_and_requires_an_operation(ca_mount, issue):
     await issue("a.example.com", 1)
-    await authority.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
-    await tidy.run_periodic_tidy(authority.engine)
-    authority.clock.advance(9 * DAY)
-    await tidy.run_periodic_tidy(authority.engine)
-    assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
+    await ca_mount.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
+    await tidy.run_periodic_tidy(ca_mount.engine)
+    ca_mount.clock.advance(9 * DAY)
+    await tidy.run_periodic_tidy(ca_mount.engine)
+    assert (await ca_mount.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
     with pytest.raises(BadRequest, match="no tidy operations"):
-        await authority.request("update", "config/auto-tidy", {"tidy_cert_store": False})
+        await ca_mount.request("update", "config/auto-tidy", {"tidy_cert_store": False})

@@ -44,31 +44,31 @@ async def test_a_cluster_path_is_read_back_with_its_trailing_slash(pki):
     assert (await pki.body("update", "config/cluster", {"path": "https://b.test"}))["path"] == "https://b.test"
 
 
-async def test_templating_alone_does_not_hide_the_urls_of_the_mount(authority):
-    assert (await authority.body("read", "issuer/default"))["enable_aia_url_templating"] is False
-    await authority.request("update", "config/urls", {"ocsp_servers": "http://a.test/ocsp"})
-    issuer = await authority.body("update", "issuer/default", {"enable_aia_url_templating": True})
+async def test_templating_alone_does_not_hide_the_urls_of_the_mount(ca_mount):
+    assert (await ca_mount.body("read", "issuer/default"))["enable_aia_url_templating"] is False
+    await ca_mount.request("update", "config/urls", {"ocsp_servers": "http://a.test/ocsp"})
+    issuer = await ca_mount.body("update", "issuer/default", {"enable_aia_url_templating": True})
     assert (issuer["enable_aia_url_templating"], issuer["ocsp_servers"]) == (True, [])
-    await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
-    issued = await authority.body("update", "issue/r", {"common_name": "a.test"})
+    await ca_mount.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    issued = await ca_mount.body("update", "issue/r", {"common_name": "a.test"})
     extensions = x509.load_pem_x509_certificate(issued["certificate"].encode()).extensions
     (access,) = extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
     assert access.access_location.value == "http://a.test/ocsp"
 
 
-async def test_issuer_settings_are_read_back_in_the_spelling_of_vault(authority):
+async def test_issuer_settings_are_read_back_in_the_spelling_of_vault(ca_mount):
     fields = {"usage": "issuing-certificates", "revocation_signature_algorithm": "ecdsawithsha256"}
-    response = await authority.request("update", "issuer/default", fields)
+    response = await ca_mount.request("update", "issuer/default", fields)
     assert response.data["usage"] == "issuing-certificates,read-only"
     assert (response.data["revocation_signature_algorithm"], response.warnings) == ("ECDSAWithSHA256", [])
-    response = await authority.request("patch", "issuer/default", {"revocation_signature_algorithm": "SHA256WithRSA"})
+    response = await ca_mount.request("patch", "issuer/default", {"revocation_signature_algorithm": "SHA256WithRSA"})
     assert response.warnings == ["revocation_signature_algorithm has no effect: this key signs with ECDSAWithSHA256"]
 
 
-async def test_always_enforce_err_applies_to_ca_certificates(authority):
-    csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
+async def test_always_enforce_err_applies_to_ca_certificates(ca_mount):
+    csr = await ca_mount.body("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
     fields = {"csr": csr["csr"], "ttl": "750h"}
-    await authority.request("update", "root/sign-intermediate", fields)
-    await authority.request("patch", "issuer/default", {"leaf_not_after_behavior": "always_enforce_err"})
+    await ca_mount.request("update", "root/sign-intermediate", fields)
+    await ca_mount.request("patch", "issuer/default", {"leaf_not_after_behavior": "always_enforce_err"})
     with pytest.raises(BadRequest, match="beyond the expiration of the CA"):
-        await authority.request("update", "root/sign-intermediate", fields)
+        await ca_mount.request("update", "root/sign-intermediate", fields)

@@ -32,11 +32,11 @@ def parse_issued(data):
 
 
 @pytest.mark.parametrize("variant", CSR_VARIANTS)
-async def test_a_csr_that_go_accepts_is_signed(authority, variant):
-    await authority.request("update", "roles/r", ROLE)
+async def test_a_csr_that_go_accepts_is_signed(ca_mount, variant):
+    await ca_mount.request("update", "roles/r", ROLE)
     text = build_lax_csr(**CSR_VARIANTS[variant])
     for path in ("sign/r", "sign-verbatim/r", "root/sign-intermediate"):
-        certificate = parse_issued(await authority.body("update", path, {"csr": text, "use_csr_values": True}))
+        certificate = parse_issued(await ca_mount.body("update", path, {"csr": text, "use_csr_values": True}))
         assert certificate.public_key() == KEY.public_key()
         assert certificate.is_ca is (path == "root/sign-intermediate")
         assert path == "sign/r" or certificate.subject.encoded in parse_pem_blocks(text)[0].der
@@ -51,9 +51,9 @@ async def test_a_csr_that_go_accepts_is_signed(authority, variant):
         (KEY, "06072a8648ce3d0401", (ec.ECDSA(SHA1),)),
     ],
 )
-async def test_a_csr_may_be_signed_with_sha1(authority, key, algorithm, arguments):
+async def test_a_csr_may_be_signed_with_sha1(ca_mount, key, algorithm, arguments):
     text = build_lax_csr(key=key, algorithm=algorithm, arguments=arguments)
-    response = await authority.request("update", "sign-verbatim", {"csr": text, "ttl": "1h"})
+    response = await ca_mount.request("update", "sign-verbatim", {"csr": text, "ttl": "1h"})
     assert load_issued(response).signature_hash_algorithm.name == "sha256"
     forged = parse_pem_blocks(text)[0].der.replace(b"a.example.com", b"b.example.com")
     with pytest.raises(BadRequest, match="request signature invalid"):

@@ -82,12 +82,12 @@ def test_delta_crl_has_a_critical_base_indicator():
 def test_openssl_verifies_the_crl(tmp_path, kind):
     private, options = KEYS[kind]
     signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    authority = x509.BasicConstraints(True, None)
+    ca_constraints = x509.BasicConstraints(True, None)
     contents = CertificateTemplate(
         subject=NAME.public_bytes(),
         not_before=NOW,
         not_after=NOW + 10**9,
-        extensions={authority.oid: encode_extension(authority, critical=True)},
+        extensions={ca_constraints.oid: encode_extension(ca_constraints, critical=True)},
     )
     root = tmp_path / "root.pem"
     root.write_text(

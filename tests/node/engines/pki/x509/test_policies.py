@@ -11,11 +11,11 @@ OID, OTHER = "1.3.6.1.4.1.99999.1", "1.3.6.1.4.1.99999.2"
 QUALIFIED = {"oid": OTHER, "notice": "Für Prüfer", "cps": "https://example.com/cps"}
 
 
-async def issue_with_policies(authority, identifiers):
+async def issue_with_policies(ca_mount, identifiers):
     """Issue a certificate, and return its policies and the role's stored `policy_identifiers`."""
     role = {"allow_any_name": True, "key_type": "ec", "ttl": "1h", "policy_identifiers": identifiers}
-    stored = (await authority.body("update", "roles/r", role))["policy_identifiers"]
-    data = await authority.body("update", "issue/r", {"common_name": "a.example.com"})
+    stored = (await ca_mount.body("update", "roles/r", role))["policy_identifiers"]
+    data = await ca_mount.body("update", "issue/r", {"common_name": "a.example.com"})
     certificate = x509.load_pem_x509_certificate(data["certificate"].encode())
     policies = certificate.extensions.get_extension_for_class(x509.CertificatePolicies).value
     return {
@@ -28,16 +28,16 @@ async def issue_with_policies(authority, identifiers):
 
 
 @pytest.mark.parametrize("identifiers", [f"{OID}, {OTHER}", [OID, OTHER], json.dumps([OID, OTHER])])
-async def test_policy_oids_are_accepted_as_csv_list_or_json(authority, identifiers):
-    assert await issue_with_policies(authority, identifiers) == ({OID: [], OTHER: []}, [OID, OTHER])
+async def test_policy_oids_are_accepted_as_csv_list_or_json(ca_mount, identifiers):
+    assert await issue_with_policies(ca_mount, identifiers) == ({OID: [], OTHER: []}, [OID, OTHER])
 
 
 @pytest.mark.parametrize("identifiers", [[OID, QUALIFIED], json.dumps([OID, QUALIFIED])])
-async def test_policy_qualifiers_appear_in_the_certificate(authority, identifiers):
-    policies, stored = await issue_with_policies(authority, identifiers)
+async def test_policy_qualifiers_appear_in_the_certificate(ca_mount, identifiers):
+    policies, stored = await issue_with_policies(ca_mount, identifiers)
     assert policies == {OID: [], OTHER: [QUALIFIED["cps"], QUALIFIED["notice"]]}
     assert json.loads(stored[1]) == QUALIFIED
-    assert await issue_with_policies(authority, stored) == (policies, stored), "a role that is read can be written"
+    assert await issue_with_policies(ca_mount, stored) == (policies, stored), "a role that is read can be written"
 
 
 @pytest.mark.parametrize(
@@ -54,6 +54,6 @@ async def test_policy_qualifiers_appear_in_the_certificate(authority, identifier
         "[" * 10_000,
     ],
 )
-async def test_invalid_policy_identifiers_are_rejected(authority, identifiers):
+async def test_invalid_policy_identifiers_are_rejected(ca_mount, identifiers):
     with pytest.raises(BadRequest, match=r"policy_identifiers|valid oid"):
-        await authority.body("update", "roles/r", {"policy_identifiers": identifiers})
+        await ca_mount.body("update", "roles/r", {"policy_identifiers": identifiers})

@@ -20,10 +20,10 @@ FREE_TEXT = {"enforce_hostnames": False}
 
 
 @pytest.fixture
-def issue(authority):
+def issue(ca_mount):
     async def send(role=None, path="issue/r", **fields):
-        await authority.request("update", "roles/r", {**ANY_NAME, **(role or {})})
-        return await authority.request("update", path, {"common_name": "a.example.com", **fields})
+        await ca_mount.request("update", "roles/r", {**ANY_NAME, **(role or {})})
+        return await ca_mount.request("update", path, {"common_name": "a.example.com", **fields})
 
     return send
 
@@ -101,13 +101,13 @@ async def test_a_partial_wildcard_is_a_san(issue):
 
 
 @pytest.mark.parametrize("name", ["Иванов Иван Иванович отдел разработки ПО", "山 " * 32, "O\u2019Brien"])
-async def test_the_common_name_limit_counts_characters(authority, issue, name):
+async def test_the_common_name_limit_counts_characters(ca_mount, issue, name):
     response = await issue(FREE_TEXT, common_name=name)
     assert (
         ParsedCertificate(parse_pem_blocks(response.data["certificate"])[0].der).subject.get(NameOID.COMMON_NAME)
         == name
     )
-    listed = await authority.body("list", "certs/detailed")
+    listed = await ca_mount.body("list", "certs/detailed")
     assert listed["key_info"][response.data["serial_number"]]["common_name"] == name
 
 
@@ -136,12 +136,12 @@ async def test_a_role_omits_sans_that_it_cannot_validate_and_sign_verbatim_keeps
 
 
 @pytest.mark.parametrize("path", ["issue/r", "sign/r", "sign-verbatim/r"])
-async def test_backdating_requires_permission_in_the_role(authority, issue, path):
+async def test_backdating_requires_permission_in_the_role(ca_mount, issue, path):
     fields = {"csr": build_csr(), "not_before": "2001-01-01T00:00:00Z"}
     response = await issue(path=path, **fields)
-    assert load_issued(response).not_valid_before_utc.timestamp() == authority.clock() - 30
+    assert load_issued(response).not_valid_before_utc.timestamp() == ca_mount.clock() - 30
     assert any("allow_backdating" in warning for warning in response.warnings)
-    default_role = await authority.body("read", "roles/r")
+    default_role = await ca_mount.body("read", "roles/r")
     assert load_issued(await issue(default_role, path, **fields)).not_valid_before_utc.year > 2001, "written back"
     for role in ({"not_before_bound": "permit"}, {"allow_backdating": True}):
         assert load_issued(await issue(role, path, **fields)).not_valid_before_utc.year == 2001
@@ -158,25 +158,25 @@ async def test_serial_number_source_selects_the_csr_or_the_request(issue):
         await issue({"serial_number_source": "csr"})
 
 
-async def test_signature_bits_of_a_role_default_by_key_type(authority):
+async def test_signature_bits_of_a_role_default_by_key_type(ca_mount):
     for fields, expected in (
         ({}, 256),
         ({"key_type": "rsa"}, 256),
         ({"key_type": "ec"}, 0),
         ({"signature_bits": 0}, 0),
     ):
-        assert (await authority.body("update", "roles/r", fields))["signature_bits"] == expected
+        assert (await ca_mount.body("update", "roles/r", fields))["signature_bits"] == expected
 
 
 @pytest.mark.parametrize("key_type", ["any", "ed25519"])
-async def test_a_role_returns_key_and_signature_bits_as_written(authority, key_type):
+async def test_a_role_returns_key_and_signature_bits_as_written(ca_mount, key_type):
     written = {"key_type": key_type, "key_bits": 2048, "signature_bits": 384}
-    await authority.request("update", "roles/r", {**ANY_NAME, **written})
-    await authority.request("patch", "roles/r", {"ttl": "2h"})
-    role = await authority.body("read", "roles/r")
+    await ca_mount.request("update", "roles/r", {**ANY_NAME, **written})
+    await ca_mount.request("patch", "roles/r", {"ttl": "2h"})
+    role = await ca_mount.body("read", "roles/r")
     assert {name: role[name] for name in written} == written
     assert "unused_key_bits" not in role
-    assert await authority.body("update", "sign/r", {"csr": build_csr(key_type="ed25519")})
+    assert await ca_mount.body("update", "sign/r", {"csr": build_csr(key_type="ed25519")})
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)

@@ -20,7 +20,7 @@ async def test_approved_push_is_accepted(environment, caller, duo):
     settings = msgspec.structs.replace(SETTINGS, push_info="from=vault&domain=x y")
     for username in ("ann", "jo+1 @ä/~*"):
         await confirm(environment(duo), settings, caller(username))
-    assert duo.asked == ["/auth/v2/preauth", "/auth/v2/auth"] * 2
+    assert duo.requests == ["/auth/v2/preauth", "/auth/v2/auth"] * 2
 
 
 @pytest.mark.parametrize("username", ["bob", "eve", "nobody"])
@@ -31,7 +31,7 @@ async def test_denied_push_or_unknown_user_is_rejected(environment, caller, duo,
 
 async def test_bypass_user_needs_only_preauth(environment, caller, duo):
     await confirm(environment(duo), SETTINGS, caller("ops"))
-    assert duo.asked == ["/auth/v2/preauth"]
+    assert duo.requests == ["/auth/v2/preauth"]
 
 
 async def test_only_the_correct_passcode_is_accepted(environment, caller, duo):

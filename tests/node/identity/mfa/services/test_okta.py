@@ -17,13 +17,15 @@ def okta(clock):
 
 async def test_push_is_polled_until_it_is_approved(environment, caller, okta):
     await confirm(environment(okta), SETTINGS, caller("ann@x.example"))
-    assert okta.asked[-1].endswith("/factors/f-push/transactions/t-1"), "the URL in the response must not be followed"
-    assert okta.asked[0] == "/api/v1/users/ann%40x.example"
+    assert okta.requests[-1].endswith("/factors/f-push/transactions/t-1"), (
+        "the URL in the response must not be followed"
+    )
+    assert okta.requests[0] == "/api/v1/users/ann%40x.example"
 
 
 async def test_username_is_escaped_in_the_url(environment, caller, okta):
     await confirm(environment(okta), SETTINGS, caller("a/../b"))
-    assert okta.asked[0] == "/api/v1/users/a%2F..%2Fb"
+    assert okta.requests[0] == "/api/v1/users/a%2F..%2Fb"
 
 
 @pytest.mark.parametrize("username", ["bob", "old", "nobody"])

@@ -1,6 +1,6 @@
 import msgspec
 import pytest
-from support.fakes.mfa_services import FakePingID, answered
+from support.fakes.mfa_services import FakePingID, build_response
 
 from strongroom_node.identity.mfa.records import PingIDSettings
 from strongroom_node.identity.mfa.services.pingid import confirm, sign_payload
@@ -28,13 +28,13 @@ async def test_only_an_approved_user_is_accepted(environment, caller, pingid):
 async def test_forged_or_reflected_response_is_rejected(environment, caller, pingid, monkeypatch):
     """The responses are an approval signed with another key, unsigned ones, and our own request reflected."""
     head, payload, _ = sign_payload(SETTINGS, APPROVAL).split(b".")
-    pingid.answer_key = b"another key of the same length!!"
-    unsigned = pingid.packed({"alg": "none"}) + b"." + payload + b"."
-    for body in (pingid.signed(APPROVAL), unsigned, head + b"." + payload + b".", b"{}", b""):
-        monkeypatch.setattr(pingid, "answer", lambda *_, body=body: answered(200, body))
+    pingid.response_key = b"another key of the same length!!"
+    unsigned = pingid.encode_part({"alg": "none"}) + b"." + payload + b"."
+    for body in (pingid.sign(APPROVAL), unsigned, head + b"." + payload + b".", b"{}", b""):
+        monkeypatch.setattr(pingid, "respond", lambda *_, body=body: build_response(200, body))
         with pytest.raises(WebFailed, match="not signed"):
             await confirm(environment(pingid), SETTINGS, caller("ann"))
-    monkeypatch.setattr(pingid, "answer", lambda method, url, headers, body: answered(200, body))
+    monkeypatch.setattr(pingid, "respond", lambda method, url, headers, body: build_response(200, body))
     with pytest.raises(FactorRejected):
         await confirm(environment(pingid), SETTINGS, caller("ann"))
 

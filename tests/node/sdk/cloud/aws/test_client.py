@@ -22,10 +22,10 @@ async def call_assume_role(address, **parameters):
 
 async def test_request_is_signed_and_its_response_is_parsed(server):
     keys = "<Credentials><AccessKeyId>A</AccessKeyId><SecretAccessKey>S</SecretAccessKey><SessionToken>T</SessionToken>"
-    server.answer("POST", "/", f"<R xmlns='x'>{keys}</Credentials></R>".encode(), 200)
+    server.add_response("POST", "/", f"<R xmlns='x'>{keys}</Credentials></R>".encode(), 200)
     credentials = parse_temporary_credentials(await call_assume_role(server.address, RoleArn="a&b"))
     assert (credentials.access_key, credentials.secret_key, credentials.session_token) == ("A", "S", "T")
-    request = server.asked[-1]
+    request = server.requests[-1]
     assert request.body == b"Action=AssumeRole&Version=2011-06-15&RoleArn=a%26b"
     assert "/19700101/eu-west-1/sts/aws4_request" in request.headers["Authorization"]
 
@@ -35,7 +35,7 @@ async def test_request_is_signed_and_its_response_is_parsed(server):
     [("NoSuchEntity", "for NoSuchEntity"), ("SignatureDoesNotMatch", ""), ("IncompleteSignature", "")],
 )
 async def test_error_response_has_its_reason_but_omits_the_signed_request(server, code, reason):
-    server.answer("POST", "/", ERROR.format(code, code).encode(), 400)
+    server.add_response("POST", "/", ERROR.format(code, code).encode(), 400)
     with pytest.raises(AWSErrorResponse, match=f"AWS rejected AssumeRole: {code}") as raised:
         await call_assume_role(server.address)
     assert (raised.value.code, raised.value.reason) == (code, reason)
@@ -52,7 +52,7 @@ async def test_error_response_has_its_reason_but_omits_the_signed_request(server
     ],
 )
 async def test_throttling_server_errors_and_malformed_responses_are_unavailable(server, status, body, is_throttled):
-    server.answer("POST", "/", body.encode(), status)
+    server.add_response("POST", "/", body.encode(), status)
     with pytest.raises(AWSUnavailable) as raised:
         await call_assume_role(server.address)
     assert raised.value.is_throttled is is_throttled

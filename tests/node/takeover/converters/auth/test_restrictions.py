@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.samples.certificates import Authority
+from support.samples.certificates import SampleCA
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 from support.takeover.tokens import SECOND, put_token
 
@@ -113,7 +113,7 @@ async def test_legacy_fields_apply_as_in_vault(tmp_path):
     storage = SourceStorage()
     for number, (mount_type, key, value, _) in enumerate(LEGACY_RECORDS):
         storage.mount(f"auth/{number}/", mount_type).put(key, value)
-    legacy = {"Name": "a", "Certificate": Authority().pem, "Period": 60 * SECOND, "BoundCIDRs": ["10.0.0.1"]}
+    legacy = {"Name": "a", "Certificate": SampleCA().pem, "Period": 60 * SECOND, "BoundCIDRs": ["10.0.0.1"]}
     storage.mount("auth/cert/", "cert").put("cert/a", legacy)
     async with taken_over(storage, tmp_path) as node:
         assert list_reasons(node.report) == {}
