@@ -101,6 +101,11 @@ def list_members(source: IndexReader, group_id: str) -> list[str]:
     return source.list_page(f"{keys.GROUP_MEMBER}{group_id}/")
 
 
+def has_member(view: StorageView, group_id: str, entity_id: str) -> bool:
+    """Return whether an entity is a direct member of a group."""
+    return keys.is_id(entity_id) and view.index_of(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") > 0
+
+
 def count_members(view: StorageView, group_id: str) -> int:
     """Return the number of a group's member entities."""
     size = view.get(keys.GROUP_SIZE + group_id)

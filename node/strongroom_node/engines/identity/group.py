@@ -26,6 +26,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 
+_FindGroup = Callable[[Transaction], Group | None]
+"""Returns the group that a request updates, or None if it creates one."""
+
 MEMBERS_MAX: Final = 250_000
 """Maximum number of members in one request; the listener's default limit on strings in a body."""
 
@@ -105,13 +108,11 @@ def _resolve_group_type(request: Request, before: Group | None) -> str:
     return kind
 
 
-async def _write_group(
-    engine: IdentityEngine, request: Request, find: Callable[[Transaction], Group | None]
-) -> Response | None:
+async def _write_group(engine: IdentityEngine, request: Request, find: _FindGroup) -> Response | None:
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _parse_changes(request), engine.store.now()
     members: list[groups.MemberChange] = []
-    await _require_entities(engine, request)
+    await _require_entities(engine, request, find)
     with engine.store.view.transaction() as tx:
         before = find(tx)
         kind = _resolve_group_type(request, before)
@@ -135,15 +136,16 @@ async def _write_group(
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 
 
-async def _require_entities(engine: IdentityEngine, request: Request) -> None:
+async def _require_entities(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
     """Reject a long member list with an unknown new member before any batch is stored. Each batch checks again."""
     member_ids, store = request.get("member_entity_ids", []), engine.store
     if len(member_ids) <= _MEMBERSHIP_BATCH_SIZE:
         return
-    group = store.get_group(request.get("id", "")) or store.get_group_by_name(request.get("name", ""))
-    current_ids = frozenset(() if group is None else groups.list_members(store.view, group.id))
-    async for entity_id in pace([entity_id for entity_id in member_ids if entity_id not in current_ids]):
-        if not groups.has_entity((engine.store.view, *engine.store.ancestors), entity_id):
+    with store.view.transaction() as tx:
+        group = find(tx)
+    async for entity_id in pace(member_ids):
+        is_member = group is not None and groups.has_member(store.view, group.id, entity_id)
+        if not is_member and not groups.has_entity((store.view, *store.ancestors), entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
 

@@ -6,6 +6,7 @@ import pytest
 from support.harness.mounted import build_mount
 
 from strongroom_node.engines.identity import group as group_paths
+from strongroom_node.identity import groups
 from strongroom_node.sdk.errors import BadRequest
 
 USERPASS = build_mount("userpass", is_auth=True)
@@ -217,6 +218,46 @@ async def test_large_group_is_written_in_batches_and_detects_concurrent_updates(
     results = await asyncio.gather(first, write_concurrently(), return_exceptions=True)
     assert "modified concurrently" in str(results[0].messages)
     assert (await identity.body("read", f"group/id/{group_id}"))["member_entity_ids"] == entity_ids[:1]
+
+
+async def test_large_group_update_lists_the_current_members_once(identity, monkeypatch):
+    monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
+    entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(6)]
+    group_id = await create(identity, "group", name="all", member_entity_ids=entity_ids[:5])
+    listed_group_ids = []
+    list_members = groups.list_members
+
+    def record_listing(source, listed_id):
+        listed_group_ids.append(listed_id)
+        return list_members(source, listed_id)
+
+    monkeypatch.setattr(groups, "list_members", record_listing)
+    await identity.request("update", "group/name/all", {"member_entity_ids": entity_ids[1:]})
+    assert listed_group_ids == [group_id]
+    assert (await identity.body("read", "group/name/all"))["member_entity_ids"] == sorted(entity_ids[1:])
+
+
+async def test_long_member_list_is_validated_against_the_group_that_the_path_names(identity, monkeypatch):
+    """A member without an entity remains after an ancestor namespace deletes that entity. Only its group accepts it."""
+    monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
+    entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(8)]
+    stale_id = await create(identity, "group", name="stale")
+    other_id = await create(identity, "group", name="other", member_entity_ids=entity_ids[4:])
+    with identity.engine.store.view.transaction() as tx:
+        groups.add_member(tx, stale_id, UNKNOWN_ID)
+    await tx.commit()
+    member_ids = sorted([*entity_ids[:4], UNKNOWN_ID])
+
+    await identity.request("update", "group/name/stale", {"id": other_id, "member_entity_ids": member_ids})
+    assert (await identity.body("read", "group/name/stale"))["member_entity_ids"] == member_ids
+    for path, data, message in (
+        ("group/name/other", {"id": stale_id, "member_entity_ids": member_ids}, "invalid entity ID"),
+        ("group/name/other", {"member_entity_ids": [*entity_ids[:4], "../x"]}, "invalid entity ID"),
+        (f"group/id/{UNKNOWN_ID}", {"member_entity_ids": member_ids}, "invalid group ID"),
+    ):
+        with pytest.raises(BadRequest, match=message):
+            await identity.request("update", path, data)
+    assert (await identity.body("read", "group/name/other"))["member_entity_ids"] == sorted(entity_ids[4:])
 
 
 async def test_invalid_group_is_rejected(identity):
