@@ -11,7 +11,7 @@ from typing import Any, Final
 import structlog
 from msgspec import msgpack
 
-from strongroom_cluster.port import NodeStore
+from strongroom_cluster.port import LeadershipState, NodeStore
 from strongroom_node.audit.anchors import ReportedLink
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.background import LoopSupervisor
@@ -114,6 +114,7 @@ class Core:
         store.log.after_apply(components.watchers.notify_write)
         store.log.after_apply(components.event_feed.notify_write)
         store.log.watch(lambda _state: components.node.event_log.invalidate())
+        store.log.watch(self._record_active_time)
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
         return NodeServices(
@@ -260,6 +261,11 @@ class Core:
 
     # --- active
 
+    def _record_active_time(self, state: LeadershipState) -> None:
+        """Record when this node became active. It reports that in `sys/leader` before its duties have started."""
+        if state is LeadershipState.ACTIVE:
+            self.active_since = self.now()
+
     async def _start_duties(self) -> None:
         """Start the work that only the active node does. On a secondary, that concerns only the site's own nodes."""
         await self.cluster.on_became_active()
@@ -268,7 +274,6 @@ class Core:
             self._resend_until = math.inf  # a promotion may lose changes that the clouds already have
         else:
             await self._start_primary_duties()
-        self.active_since = self.now()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
         for name, loop in {**self.cluster.get_active_loops(), **self.replication.get_active_loops()}.items():
             self.duties.start(name, loop)

@@ -1,0 +1,31 @@
+"""The status that a node reports while it becomes active."""
+
+import asyncio
+
+import pytest
+from support.harness.raft_node import running_raft_node
+
+pytestmark = pytest.mark.integration
+
+
+async def test_active_time_is_current_before_the_duties_have_started_and_stays_the_same(tmp_path, monkeypatch):
+    clock = [1_700_000_000.0]
+    async with running_raft_node(tmp_path, now=lambda: clock[0]) as node:
+        await node.core.seal_manager.seal()
+        clock[0] += 100
+        statuses = []
+        on_became_active = node.cluster.on_became_active
+
+        async def record_status_and_advance_clock():
+            statuses.append(node.core.leader())
+            clock[0] += 100
+            await on_became_active()
+
+        monkeypatch.setattr(node.cluster, "on_became_active", record_status_and_advance_clock)
+        await node.unseal()
+        async with asyncio.timeout(60):
+            while not node.core.activity.is_on_duty:
+                await asyncio.sleep(0.005)
+
+        for status in (statuses[0], node.core.leader()):
+            assert (status["is_self"], status["active_time"]) == (True, "2023-11-14T22:15:00Z")
