@@ -14,8 +14,8 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-INVALID: Final = "invalid role or secret ID"
-_NO_ROLE: Final = Role(role_id="", secret_id_prefix="none", hash_key=bytes(32))
+INVALID_CREDENTIALS_MESSAGE: Final = "invalid role or secret ID"
+_PLACEHOLDER_ROLE: Final = Role(role_id="", secret_id_prefix="none", hash_key=bytes(32))
 """Placeholder for an unknown role, so that the secret ID lookup still runs."""
 
 
@@ -28,7 +28,7 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
     role_id, secret_id = str(request.get("role_id", "")), str(request.get("secret_id", ""))
     if not role_id:
         raise BadRequest("missing role_id")
-    name, role = engine.find_role_by_id(role_id) or ("", _NO_ROLE)
+    name, role = engine.find_role_by_id(role_id) or ("", _PLACEHOLDER_ROLE)
     if not role.bind_secret_id:
         return _build_login_response(name, role, None, request)
     if not secret_id:
@@ -36,10 +36,10 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
     key = build_key(role, secret_id)
     secret = find_secret_id(engine, key)
     if secret is None:
-        raise CredentialsInvalid(INVALID)
+        raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     response = _build_login_response(name, role, secret, request)
     if secret.uses_left and not await consume_use(engine, key):
-        raise CredentialsInvalid(INVALID)
+        raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     return response
 
 

@@ -16,7 +16,7 @@ from strongroom_storage.transaction import Transaction
 
 SECRET_IDS: Final = "secret-id/"
 ACCESSORS: Final = "accessor/"
-DUE: Final = "due/"
+EXPIRY_INDEX: Final = "due/"
 
 
 class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -82,7 +82,7 @@ def put_secret_id(tx: Transaction, key: str, secret: SecretID) -> None:
     tx.put(SECRET_IDS + key, encode(secret))
     tx.put(f"{ACCESSORS}{role_prefix}/{secret.accessor}", digest.encode())
     if secret.expires:
-        tx.put(DUE + build_due_key(secret.expires, key), b"")
+        tx.put(EXPIRY_INDEX + build_expiry_key(secret.expires, key), b"")
 
 
 def delete_secret_id(tx: Transaction, key: str) -> None:
@@ -93,7 +93,7 @@ def delete_secret_id(tx: Transaction, key: str) -> None:
     tx.delete(SECRET_IDS + key)
     tx.delete(f"{ACCESSORS}{key.partition('/')[0]}/{secret.accessor}")
     if secret.expires:
-        tx.delete(DUE + build_due_key(secret.expires, key))
+        tx.delete(EXPIRY_INDEX + build_expiry_key(secret.expires, key))
 
 
 async def consume_use(engine: AppRoleEngine, key: str) -> bool:
@@ -112,14 +112,14 @@ async def consume_use(engine: AppRoleEngine, key: str) -> bool:
     return True
 
 
-def build_due_key(expires_at: float, key: str) -> str:
+def build_expiry_key(expires_at: float, key: str) -> str:
     """Return the index key under `due/`. The time is rounded up, so that nothing is deleted before it expires."""
     return f"{math.ceil(expires_at * 1000):016x}/{key}"
 
 
-def parse_due_key(due_key: str) -> tuple[float, str]:
+def parse_expiry_key(expiry_key: str) -> tuple[float, str]:
     """Split an index key under `due/` into the expiry time and the secret ID's key."""
-    expiry_hex, _, key = due_key.partition("/")
+    expiry_hex, _, key = expiry_key.partition("/")
     return int(expiry_hex, 16) / 1000, key
 
 

@@ -125,7 +125,7 @@ async def look_up_accessor(engine: AppRoleEngine, request: Request) -> Response 
     """Return the properties of the secret ID with this accessor. Raise NotFound if there is none."""
     secret = find_secret_id(engine, _find_key_by_accessor(engine, request))
     if secret is None:
-        raise NotFound(_NO_ACCESSOR)
+        raise NotFound(_UNKNOWN_ACCESSOR_MESSAGE)
     return Response(data=_describe_secret_id(secret))
 
 
@@ -149,7 +149,9 @@ async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) 
     await tx.commit()
 
 
-_NO_ACCESSOR: Final = "failed to find accessor entry for secret_id_accessor: no secret id of the role has this accessor"
+_UNKNOWN_ACCESSOR_MESSAGE: Final = (
+    "failed to find accessor entry for secret_id_accessor: no secret id of the role has this accessor"
+)
 
 
 def _require_role(engine: AppRoleEngine, request: Request, error_type: type[BadRequest] = BadRequestAs500) -> Role:
@@ -176,7 +178,7 @@ def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:
         raise BadRequest("missing secret_id_accessor")
     key = find_key_by_accessor(engine, _require_role(engine, request), accessor)
     if key is None:
-        raise NotFound(_NO_ACCESSOR)
+        raise NotFound(_UNKNOWN_ACCESSOR_MESSAGE)
     return key
 
 
@@ -194,7 +196,7 @@ def _describe_secret_id(secret: SecretID) -> dict[str, Any]:
     }
 
 
-_NEW_FIELDS: Final[dict[str, Field]] = {
+_CREATE_FIELDS: Final[dict[str, Field]] = {
     **NAME_FIELD,
     "cidr_list": StringList(
         "IP addresses or CIDR blocks from which the secret ID may be used; a subset of the role's."
@@ -207,13 +209,16 @@ _NEW_FIELDS: Final[dict[str, Field]] = {
 _SECRET_ID_FIELD: Final[dict[str, Field]] = {"secret_id": Text("The secret ID.", secret=True)}
 _ACCESSOR_FIELDS: Final[dict[str, Field]] = {**NAME_FIELD, "secret_id_accessor": Text("Accessor of the secret ID.")}
 
-_ACCESSOR = {
+_COMMON_RESPONSE_FIELDS = {
     "secret_id_accessor": Text("Accessor of the secret ID."),
     "secret_id_ttl": Duration("TTL of the secret ID; 0 for no expiry."),
 }
-_NEW_SECRET_ID = {"secret_id": Text("The secret ID. It cannot be read again.", secret=True), **_ACCESSOR}
-_SECRET_ID_DETAILS = {
-    **_ACCESSOR,
+_CREATE_RESPONSE_FIELDS = {
+    "secret_id": Text("The secret ID. It cannot be read again.", secret=True),
+    **_COMMON_RESPONSE_FIELDS,
+}
+_LOOKUP_RESPONSE_FIELDS = {
+    **_COMMON_RESPONSE_FIELDS,
     "metadata": Map("Metadata of the secret ID."),
     "cidr_list": StringList("Networks from which the secret ID may log in."),
     "token_bound_cidrs": StringList("Networks from which its tokens may be used."),
@@ -222,10 +227,10 @@ _SECRET_ID_DETAILS = {
 PATHS = (
     Path(
         "role/{role_name}/secret-id",
-        fields={**_NEW_FIELDS, **PAGE_FIELDS},
+        fields={**_CREATE_FIELDS, **PAGE_FIELDS},
         update=generate,
         list=list_accessors,
-        response_fields=_NEW_SECRET_ID,
+        response_fields=_CREATE_RESPONSE_FIELDS,
         help="Generate a secret ID, or list the accessors of existing ones.",
         title="Generate a secret ID",
         offered_if=({"bind_secret_id": True},),
@@ -233,9 +238,9 @@ PATHS = (
     ),
     Path(
         "role/{role_name}/custom-secret-id",
-        fields={**_NEW_FIELDS, **_SECRET_ID_FIELD},
+        fields={**_CREATE_FIELDS, **_SECRET_ID_FIELD},
         update=register_custom,
-        response_fields=_NEW_SECRET_ID,
+        response_fields=_CREATE_RESPONSE_FIELDS,
         help="Register a custom secret ID.",
         offered_if=({"bind_secret_id": True},),
     ),
@@ -243,7 +248,7 @@ PATHS = (
         "role/{role_name}/secret-id/lookup",
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=look_up,
-        response_fields=_SECRET_ID_DETAILS,
+        response_fields=_LOOKUP_RESPONSE_FIELDS,
         help="Look up a secret ID.",
     ),
     Path(
@@ -257,7 +262,7 @@ PATHS = (
         "role/{role_name}/secret-id-accessor/lookup",
         fields=_ACCESSOR_FIELDS,
         update=look_up_accessor,
-        response_fields=_SECRET_ID_DETAILS,
+        response_fields=_LOOKUP_RESPONSE_FIELDS,
         help="Look up a secret ID by its accessor.",
     ),
     Path(

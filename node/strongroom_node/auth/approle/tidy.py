@@ -4,7 +4,13 @@ import math
 from typing import Final
 
 from strongroom_node.auth.approle.engine import DELETED_ROLES, AppRoleEngine
-from strongroom_node.auth.approle.secret_id_store import ACCESSORS, DUE, SECRET_IDS, delete_secret_id, parse_due_key
+from strongroom_node.auth.approle.secret_id_store import (
+    ACCESSORS,
+    EXPIRY_INDEX,
+    SECRET_IDS,
+    delete_secret_id,
+    parse_expiry_key,
+)
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -19,20 +25,24 @@ async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> float:
     """Delete all expired secret IDs and those of deleted roles. Return the next expiry."""
     while await _sweep_page(engine):
         pass
-    return min((parse_due_key(first)[0] for first in engine.view.walk(DUE, limit=1)), default=math.inf)
+    return min((parse_expiry_key(first)[0] for first in engine.view.walk(EXPIRY_INDEX, limit=1)), default=math.inf)
 
 
 async def _sweep_page(engine: AppRoleEngine) -> bool:
     """Delete up to one page of obsolete secret IDs. Return False if there were none."""
     now = engine.system.now()
-    due = [due_key for due_key in engine.view.walk(DUE, limit=PAGE_SIZE) if parse_due_key(due_key)[0] <= now]
+    expired_keys = [
+        expiry_key
+        for expiry_key in engine.view.walk(EXPIRY_INDEX, limit=PAGE_SIZE)
+        if parse_expiry_key(expiry_key)[0] <= now
+    ]
     deleted_prefixes = engine.view.list_page(DELETED_ROLES, limit=1)
-    if not due and not deleted_prefixes:
+    if not expired_keys and not deleted_prefixes:
         return False
     with engine.view.transaction() as tx:
-        for due_key in due:
-            delete_secret_id(tx, parse_due_key(due_key)[1])
-            tx.delete(DUE + due_key)
+        for expiry_key in expired_keys:
+            delete_secret_id(tx, parse_expiry_key(expiry_key)[1])
+            tx.delete(EXPIRY_INDEX + expiry_key)
         for role_prefix in deleted_prefixes:
             has_more = [
                 tx.delete_tree(f"{kind}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)

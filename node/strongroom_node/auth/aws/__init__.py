@@ -16,7 +16,7 @@ ENGINE = EngineType(
         *documents.PATHS,
         *roles.PATHS,
         *tags.PATHS,
-        *lists.declare_list_paths(lists.INSTANCES),
+        *lists.declare_list_paths(lists.ACCESS_LIST),
         *login.PATHS,
     ),
     is_auth=True,

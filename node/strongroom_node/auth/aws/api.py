@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.auth.aws.arn import IAMPrincipal, parse_arn
-from strongroom_node.auth.aws.caller import STS
+from strongroom_node.auth.aws.caller import DEFAULT_STS_URL
 from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
@@ -36,13 +36,13 @@ class AWSAccountClient(AWS):
 
     def __init__(self, engine: AWSAuthEngine, keys: AWSKeys) -> None:
         """Use the credentials for one account."""
-        self._client = engine.get_client_config()
-        super().__init__(keys, engine.system.now, max_retries=self._client.max_retries)
+        self._config = engine.get_client_config()
+        super().__init__(keys, engine.system.now, max_retries=self._config.max_retries)
 
     async def _call_iam(self, principal: IAMPrincipal, action: str, parameter: str) -> ET.Element:
         """Call an IAM action, passing the principal's name as `parameter`."""
         partition = get_partition(principal.partition)
-        url = self._client.iam_endpoint or f"https://{partition.iam_host}"
+        url = self._config.iam_endpoint or f"https://{partition.iam_host}"
         return await self.call("iam", url, partition.iam_region, action, **{parameter: principal.name})
 
     async def fetch_full_arn(self, principal: IAMPrincipal) -> tuple[str, str]:
@@ -71,7 +71,7 @@ class AWSAccountClient(AWS):
         The owner is checked so that a caller from another account, who can name any instance, cannot impersonate one of
         ours.
         """
-        url = self._client.endpoint or f"https://{build_service_host('ec2', region)}"
+        url = self._config.endpoint or f"https://{build_service_host('ec2', region)}"
         try:
             root = await self.call("ec2", url, region, "DescribeInstances", **{"InstanceId.1": instance_id})
         except AWSErrorResponse as error:
@@ -90,8 +90,8 @@ class AWSAccountClient(AWS):
         extra_parameters = {"ExternalId": external_id} if external_id else {}
         root = await self.call(
             "sts",
-            self._client.sts_endpoint or STS,
-            self._client.sts_region or "us-east-1",
+            self._config.sts_endpoint or DEFAULT_STS_URL,
+            self._config.sts_region or "us-east-1",
             "AssumeRole",
             RoleArn=role,
             RoleSessionName="strongroom",
@@ -102,10 +102,10 @@ class AWSAccountClient(AWS):
 
 async def create_account_client(engine: AWSAuthEngine, account: str) -> AWSAccountClient:
     """Return a client for an account, with the mount's credentials or those of the role in `config/sts`."""
-    client = engine.get_client_config()
+    config = engine.get_client_config()
     keys = (
-        AWSKeys(client.access_key, client.secret_key)
-        if client.access_key
+        AWSKeys(config.access_key, config.secret_key)
+        if config.access_key
         else await load_node_credentials(engine.system)
     )
     aws, sts_config = AWSAccountClient(engine, keys), engine.get_sts_role(account)

@@ -11,7 +11,7 @@ _ARN: Final = re.compile(
     r"arn:(?P<partition>aws[a-z-]*):(?P<service>iam|sts)::(?P<account>\d{12}):"
     r"(?P<kind>user|role|assumed-role|instance-profile)/(?P<rest>[!-~]{1,1024})"
 )
-_BOUND: Final = re.compile(r"arn:aws[a-z-]*:(iam|sts)::\d{12}:[!-~]*")
+_WILDCARD_ARN: Final = re.compile(r"arn:aws[a-z-]*:(iam|sts)::\d{12}:[!-~]*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,30 +45,32 @@ def parse_arn(arn: str) -> IAMPrincipal:
     return IAMPrincipal(match["partition"], match["account"], match["kind"], parts[-1])
 
 
-def is_wildcard(bound: str) -> bool:
+def is_wildcard(bound_arn: str) -> bool:
     """Return whether a bound ARN ends in `*`. Anywhere else in an ARN, `*` is a literal character."""
-    return bound.endswith("*")
+    return bound_arn.endswith("*")
 
 
-def is_bound(arn: str, bounds: tuple[str, ...]) -> bool:
+def matches_bound_arn(arn: str, bound_arns: tuple[str, ...]) -> bool:
     """Return whether a full ARN, including its path, matches one of the bound ARNs exactly or by trailing wildcard."""
-    return any(arn.startswith(bound[:-1]) if is_wildcard(bound) else arn == bound for bound in bounds)
+    return any(
+        arn.startswith(bound_arn[:-1]) if is_wildcard(bound_arn) else arn == bound_arn for bound_arn in bound_arns
+    )
 
 
-def is_bound_for_any_path(principal: IAMPrincipal, wildcards: tuple[str, ...]) -> bool:
+def matches_wildcard_for_any_path(principal: IAMPrincipal, wildcards: tuple[str, ...]) -> bool:
     """Return whether one of the wildcard ARNs matches the principal regardless of its path."""
     before_path = principal.canonical_arn.partition("/")[0] + "/"
-    return any(before_path.startswith(bound[:-1]) for bound in wildcards)
+    return any(before_path.startswith(bound_arn[:-1]) for bound_arn in wildcards)
 
 
-def validate_bound_arn(bound: str) -> None:
+def validate_bound_arn(bound_arn: str) -> None:
     """Raise ValueError for a bound ARN that can never match, or that matches principals of any account."""
-    if not is_wildcard(bound):
-        if parse_arn(bound).session:
+    if not is_wildcard(bound_arn):
+        if parse_arn(bound_arn).session:
             raise ValueError(
                 "bind the role instead of a session, because other callers can choose the same session name"
             )
-    elif _BOUND.fullmatch(bound) is None:
+    elif _WILDCARD_ARN.fullmatch(bound_arn) is None:
         raise ValueError(
             "a wildcard is allowed only after the account number; otherwise it would match any AWS account"
         )

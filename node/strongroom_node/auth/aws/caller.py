@@ -19,8 +19,8 @@ from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host,
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 
-SERVER_ID: Final = "x-vault-aws-iam-server-id"
-STS: Final = "https://sts.amazonaws.com"
+SERVER_ID_HEADER: Final = "x-vault-aws-iam-server-id"
+DEFAULT_STS_URL: Final = "https://sts.amazonaws.com"
 INPUT_CHARACTERS_MAX: Final = 1 << 15
 """The longest input is a session token, at a few thousand characters."""
 HEADERS_CHARACTERS_MAX: Final = 2 * INPUT_CHARACTERS_MAX
@@ -29,10 +29,10 @@ HEADERS_MAX: Final = 100
 
 _Headers = dict[str, str | list[str]]
 
-_BODIES: Final = frozenset(
+_ALLOWED_BODIES: Final = frozenset(
     {b"Action=GetCallerIdentity&Version=2011-06-15", b"Version=2011-06-15&Action=GetCallerIdentity"}
 )
-_HEADERS: Final = frozenset(
+_ALLOWED_HEADERS: Final = frozenset(
     {
         "amz-sdk-invocation-id",
         "amz-sdk-request",
@@ -44,7 +44,7 @@ _HEADERS: Final = frozenset(
         "x-amz-date",
         "x-amz-security-token",
         "x-amz-user-agent",
-        SERVER_ID,
+        SERVER_ID_HEADER,
     }
 )
 _AUTHORIZATION: Final = re.compile(
@@ -62,23 +62,23 @@ class SignedSTSRequest:
     body: bytes
 
 
-def parse_signed_request(fields: dict[str, Any], client: ClientConfig) -> SignedSTSRequest:
+def parse_signed_request(fields: dict[str, Any], config: ClientConfig) -> SignedSTSRequest:
     """Validate the caller's signed request for forwarding. Raise BadRequest for any missing or unexpected part."""
     if fields["iam_http_request_method"] != "POST":
         raise BadRequest("invalid iam_http_request_method; currently only 'POST' is supported")
     url, body = _decode_field(fields, "iam_request_url"), _decode_field(fields, "iam_request_body")
-    if body not in _BODIES:
+    if body not in _ALLOWED_BODIES:
         raise BadRequest("iam_request_body must contain only the GetCallerIdentity action")
     headers = _read_headers(fields["iam_request_headers"])
     authorization = _AUTHORIZATION.fullmatch(headers.get("authorization", ""))
     if authorization is None:
         raise BadRequest("iam_request_headers has no Signature Version 4 Authorization header for sts")
     signed_names = authorization["names"].split(";")
-    if client.iam_server_id_header_value:
-        _check_server_id(headers, signed_names, client.iam_server_id_header_value)
-    target = _select_sts_endpoint(client, authorization["region"])
+    if config.iam_server_id_header_value:
+        _check_server_id(headers, signed_names, config.iam_server_id_header_value)
+    target = _select_sts_endpoint(config, authorization["region"])
     host = _validate_signed_host(url, headers, target)
-    allowed = _HEADERS.union(name.lower() for name in client.allowed_sts_header_values)
+    allowed = _ALLOWED_HEADERS.union(name.lower() for name in config.allowed_sts_header_values)
     forwarded_headers = {"authorization": headers["authorization"], "content-type": FORM}
     for name in signed_names:
         if name not in allowed:
@@ -114,8 +114,8 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
     headers: dict[str, str] = {}
     for name, values in decoded_headers.items():
         value, *extra_values = [values] if isinstance(values, str) else values or [""]
-        is_plain = value.isascii() and value.isprintable() and len(value) <= INPUT_CHARACTERS_MAX
-        if extra_values or not is_plain or name.lower() in headers:
+        is_valid_value = value.isascii() and value.isprintable() and len(value) <= INPUT_CHARACTERS_MAX
+        if extra_values or not is_valid_value or name.lower() in headers:
             raise BadRequest(f"iam_request_headers must have one plain value for each header: {name[:64]!r}")
         headers[name.lower()] = value
     return headers
@@ -123,23 +123,23 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
 
 def _check_server_id(headers: dict[str, str], signed_names: list[str], expected: str) -> None:
     """Raise BadRequest unless the request was signed for this server, so that one for another cannot be replayed."""
-    if SERVER_ID not in headers:
+    if SERVER_ID_HEADER not in headers:
         raise BadRequest(
             'error validating X-Vault-AWS-IAM-Server-ID header: missing header "X-Vault-AWS-IAM-Server-ID"'
         )
-    if headers[SERVER_ID] != expected:
+    if headers[SERVER_ID_HEADER] != expected:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: it names another server")
-    if SERVER_ID not in signed_names:
+    if SERVER_ID_HEADER not in signed_names:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: vault header wasn't signed")
 
 
-def _select_sts_endpoint(client: ClientConfig, region: str) -> str:
+def _select_sts_endpoint(config: ClientConfig, region: str) -> str:
     """Return the STS endpoint. The caller can choose only the region, and only if the operator allows that."""
-    if client.sts_endpoint:
-        return build_endpoint_url(client.sts_endpoint)
-    if client.use_sts_region_from_client:
+    if config.sts_endpoint:
+        return build_endpoint_url(config.sts_endpoint)
+    if config.use_sts_region_from_client:
         return f"https://{build_service_host('sts', region)}"
-    return STS
+    return DEFAULT_STS_URL
 
 
 def _validate_signed_host(url: bytes, headers: dict[str, str], target: str) -> str:
@@ -149,7 +149,7 @@ def _validate_signed_host(url: bytes, headers: dict[str, str], target: str) -> s
     except ValueError as error:
         raise BadRequest("error parsing iam_request_url") from error
     host = headers.get("host", parts.netloc)
-    is_plain = parts.path in {"", "/"} and not (parts.query or parts.fragment) and host == parts.netloc
-    if not is_plain or not (is_sts(host) or host == urlsplit(target).netloc):
+    is_root_url = parts.path in {"", "/"} and not (parts.query or parts.fragment) and host == parts.netloc
+    if not is_root_url or not (is_sts(host) or host == urlsplit(target).netloc):
         raise BadRequest("iam_request_url must be the STS endpoint, without a path or query")
     return host

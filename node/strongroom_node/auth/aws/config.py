@@ -17,11 +17,11 @@ from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
-_ALIASES: Final = {
+_ALIAS_CHOICES: Final = {
     "iam_alias": ("role_id", "unique_id", "canonical_arn", "full_arn"),
     "ec2_alias": ("role_id", "instance_id", "image_id"),
 }
-_METADATA: Final = {
+_METADATA_CHOICES: Final = {
     "iam_metadata": (
         "account_id",
         "auth_type",
@@ -36,9 +36,9 @@ _METADATA: Final = {
 }
 
 
-def _describe_client_config(client: ClientConfig) -> dict[str, Any]:
+def _describe_client_config(config: ClientConfig) -> dict[str, Any]:
     """Return the client configuration without the secret key."""
-    settings = {name: value for name, value in msgspec.structs.asdict(client).items() if name != "secret_key"}
+    settings = {name: value for name, value in msgspec.structs.asdict(config).items() if name != "secret_key"}
     return settings | ENTERPRISE_DEFAULTS
 
 
@@ -52,13 +52,13 @@ def update_client_config(before: ClientConfig | None, request: Request) -> Clien
 def update_identity_config(before: IdentityConfig | None, request: Request) -> IdentityConfig:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
     reset_values = {
-        name: getattr(IdentityConfig(), name) for name in _METADATA if request.fields.get(name) == ["default"]
+        name: getattr(IdentityConfig(), name) for name in _METADATA_CHOICES if request.fields.get(name) == ["default"]
     }
     identity = apply_request_fields(before or IdentityConfig(), request, **reset_values)
-    for name, choices in _ALIASES.items():
+    for name, choices in _ALIAS_CHOICES.items():
         if getattr(identity, name) not in choices:
             raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")
-    for name, choices in _METADATA.items():
+    for name, choices in _METADATA_CHOICES.items():
         if not set(getattr(identity, name)).issubset(choices):
             raise BadRequest(f"{name} contains an unavailable field, please select from {', '.join(choices)}")
     return identity

@@ -28,10 +28,10 @@ CERTIFICATES_MAX: Final = 128
 INPUT_CHARACTERS_MAX: Final = 1 << 15
 
 PKCS7: Final = "pkcs7"
-PLAIN: Final = "identity"
+DETACHED_SIGNATURE: Final = "identity"
 """The format of a document with a detached signature."""
 
-COMMERCIAL: Final = """-----BEGIN CERTIFICATE-----
+COMMERCIAL_REGIONS_CERTIFICATE: Final = """-----BEGIN CERTIFICATE-----
 MIIC7TCCAq0CCQCWukjZ5V4aZzAJBgcqhkjOOAQDMFwxCzAJBgNVBAYTAlVTMRkw
 FwYDVQQIExBXYXNoaW5ndG9uIFN0YXRlMRAwDgYDVQQHEwdTZWF0dGxlMSAwHgYD
 VQQKExdBbWF6b24gV2ViIFNlcnZpY2VzIExMQzAeFw0xMjAxMDUxMjU2MTJaFw0z
@@ -91,11 +91,12 @@ def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> I
     """Return the login's identity document after verifying its signature. Raise BadRequest or PermissionDenied."""
     try:
         decoded_fields = {
-            name: decode_base64(fields.get(name, "")[:INPUT_CHARACTERS_MAX]) for name in (PKCS7, PLAIN, "signature")
+            name: decode_base64(fields.get(name, "")[:INPUT_CHARACTERS_MAX])
+            for name in (PKCS7, DETACHED_SIGNATURE, "signature")
         }
     except Base64Invalid as error:
         raise BadRequest("failed to base64 decode the instance identity document or its signature") from error
-    if bool(decoded_fields[PKCS7]) == bool(decoded_fields[PLAIN] and decoded_fields["signature"]):
+    if bool(decoded_fields[PKCS7]) == bool(decoded_fields[DETACHED_SIGNATURE] and decoded_fields["signature"]):
         raise BadRequest("either pkcs7, or identity with its signature, needs to be provided")
     try:
         if decoded_fields[PKCS7]:
@@ -103,10 +104,10 @@ def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> I
                 verify_signed_data(decoded_fields[PKCS7], _load_trusted_certificates(engine, PKCS7)),
                 type=IdentityDocument,
             )
-        signature, content = decoded_fields["signature"], decoded_fields[PLAIN]
+        signature, content = decoded_fields["signature"], decoded_fields[DETACHED_SIGNATURE]
         if any(
             is_signed_by(certificate, signature, content, hashes.SHA256())
-            for certificate in _load_trusted_certificates(engine, PLAIN)
+            for certificate in _load_trusted_certificates(engine, DETACHED_SIGNATURE)
         ):
             return msgspec.json.decode(content, type=IdentityDocument)
     except (ValueError, msgspec.DecodeError, IndexError) as error:
@@ -116,7 +117,7 @@ def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> I
 
 def _load_trusted_certificates(engine: AWSAuthEngine, kind: str) -> list[x509.Certificate]:
     pems = [certificate.pem for certificate in CERTIFICATES.all(engine.view).values() if certificate.type == kind]
-    return [load_certificate(pem) for pem in [*pems, *([COMMERCIAL] if kind == PKCS7 else [])]]
+    return [load_certificate(pem) for pem in [*pems, *([COMMERCIAL_REGIONS_CERTIFICATE] if kind == PKCS7 else [])]]
 
 
 @memoize
@@ -128,8 +129,8 @@ def load_certificate(pem: str) -> x509.Certificate:
 def build_certificate(before: AWSCertificate | None, request: Request) -> AWSCertificate:
     """Build a trusted certificate record from the request. Raise BadRequest if it is invalid."""
     kind = request.fields.get("type", PKCS7 if before is None else before.type)
-    if kind not in {PKCS7, PLAIN}:
-        raise BadRequest(f"type must be {PKCS7} or {PLAIN}")
+    if kind not in {PKCS7, DETACHED_SIGNATURE}:
+        raise BadRequest(f"type must be {PKCS7} or {DETACHED_SIGNATURE}")
     try:
         text = request.get("aws_public_cert", "")
         pem = text if "-----BEGIN " in text else decode_base64(text).decode()

@@ -9,7 +9,7 @@ from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.documents import IdentityDocument, verify_identity_document
 from strongroom_node.auth.aws.engine import EC2, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
-from strongroom_node.auth.aws.lists import INSTANCES, ListEntry, load_entry, put_entry
+from strongroom_node.auth.aws.lists import ACCESS_LIST, ListEntry, load_entry, put_entry
 from strongroom_node.auth.aws.tags import RoleTag, verify_instance_tag
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
@@ -46,12 +46,12 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
     now = engine.system.now()
     expiry = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
-        before = load_entry(tx, INSTANCES, instance.id)
+        before = load_entry(tx, ACCESS_LIST, instance.id)
         entry = admit_instance(before, document, new_nonce, role, tag)
         entry = msgspec.structs.replace(
             entry, role=entry.role or name, created=entry.created or now, updated=now, expires=expiry
         )
-        put_entry(tx, INSTANCES, instance.id, entry)
+        put_entry(tx, ACCESS_LIST, instance.id, entry)
     await tx.commit()
     nonce_metadata = {"nonce": new_nonce} if nonce is None and not entry.disallow_reauthentication else {}
     return Response(login=_build_login(engine, role, document, name, tag, nonce_metadata))
@@ -155,7 +155,7 @@ async def renew(engine: AWSAuthEngine, request: Request, role: Role, login_data:
         entry = _require_access_entry(tx, login_data["instance_id"])
         put_entry(
             tx,
-            INSTANCES,
+            ACCESS_LIST,
             login_data["instance_id"],
             msgspec.structs.replace(entry, updated=now, expires=expiry),
         )
@@ -165,7 +165,7 @@ async def renew(engine: AWSAuthEngine, request: Request, role: Role, login_data:
 
 def _require_access_entry(source: Any, instance_id: str) -> ListEntry:
     """Return an instance's access list entry from a view or transaction. Raise PermissionDenied if it has none."""
-    entry = load_entry(source, INSTANCES, instance_id)
+    entry = load_entry(source, ACCESS_LIST, instance_id)
     if entry is None:
         raise PermissionDenied("failed to renew entry: the instance was removed from the access list")
     return entry

@@ -15,7 +15,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 
 IAM: Final = "iam"
 EC2: Final = "ec2"
-INSTANCE: Final = "ec2_instance"
+EC2_INSTANCE_TYPE: Final = "ec2_instance"
 
 
 class ClientConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -34,7 +34,7 @@ class ClientConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     def __repr__(self) -> str:
         """Omit the secret key."""
-        return f"<Client {self.access_key}>"
+        return f"<ClientConfig {self.access_key}>"
 
 
 class IdentityConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -101,10 +101,10 @@ class AWSAuthEngine(RootKeyEngine):
 
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
         """Call IAM or STS for a rotation, in the partition of `sts_region`."""
-        client = self.get_client_config()
-        default_url, region = resolve_endpoint(service, client.sts_region or "us-east-1")
-        endpoint = client.iam_endpoint if service == "iam" else client.sts_endpoint
-        aws = AWS(keys, self.system.now, max_retries=client.max_retries)
+        config = self.get_client_config()
+        default_url, region = resolve_endpoint(service, config.sts_region or "us-east-1")
+        endpoint = config.iam_endpoint if service == "iam" else config.sts_endpoint
+        aws = AWS(keys, self.system.now, max_retries=config.max_retries)
         return await aws.call(service, endpoint or default_url, region, action, **parameters)
 
     def get_client_config(self) -> ClientConfig:
@@ -115,9 +115,9 @@ class AWSAuthEngine(RootKeyEngine):
         """Return the identity configuration, or the defaults if none is stored."""
         return IDENTITY.get(self.view) or IdentityConfig()
 
-    def get_sts_role(self, number: str) -> STSRoleConfig | None:
+    def get_sts_role(self, account_id: str) -> STSRoleConfig | None:
         """Return the STS role configured for an account, or None if the mount's own credentials apply."""
-        return ACCOUNTS.get(self.view, number)
+        return ACCOUNTS.get(self.view, account_id)
 
     def get_role(self, name: str) -> Role | None:
         """Return a role by its case-insensitive name, or None."""

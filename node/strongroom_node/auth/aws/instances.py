@@ -1,7 +1,7 @@
 """Check an EC2 instance against the constraints of a role."""
 
 from strongroom_node.auth.aws.api import AWSAccountClient, EC2Instance
-from strongroom_node.auth.aws.arn import is_bound, parse_arn
+from strongroom_node.auth.aws.arn import matches_bound_arn, parse_arn
 from strongroom_node.auth.aws.engine import Role
 from strongroom_node.sdk.errors import PermissionDenied
 
@@ -20,10 +20,10 @@ async def check_instance(aws: AWSAccountClient, role: Role, instance: EC2Instanc
         if role.bounds.get(name) and value not in role.bounds[name]:
             raise _build_constraint_error(name)
     profiles, roles = role.bounds.get("bound_iam_instance_profile_arn"), role.bounds.get("bound_iam_role_arn")
-    if profiles and not is_bound(instance.profile, profiles):
+    if profiles and not matches_bound_arn(instance.profile, profiles):
         raise _build_constraint_error("bound_iam_instance_profile_arn")
     if roles and (
-        not instance.profile or not is_bound(await aws.fetch_profile_role(parse_arn(instance.profile)), roles)
+        not instance.profile or not matches_bound_arn(await aws.fetch_profile_role(parse_arn(instance.profile)), roles)
     ):
         raise _build_constraint_error("bound_iam_role_arn")
 

@@ -4,7 +4,13 @@ from typing import Final
 
 from strongroom_node.auth.aws import ec2
 from strongroom_node.auth.aws.api import create_account_client
-from strongroom_node.auth.aws.arn import IAMPrincipal, is_bound, is_bound_for_any_path, is_wildcard, parse_arn
+from strongroom_node.auth.aws.arn import (
+    IAMPrincipal,
+    is_wildcard,
+    matches_bound_arn,
+    matches_wildcard_for_any_path,
+    parse_arn,
+)
 from strongroom_node.auth.aws.caller import SignedSTSRequest, parse_signed_request
 from strongroom_node.auth.aws.engine import IAM, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
@@ -34,8 +40,8 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response | None:
 
 async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
     """Identify the signer of the request through STS, then check that the role is bound to that principal."""
-    client = engine.get_client_config()
-    arn, user_id = await _identify_caller(parse_signed_request(request.fields, client), client.max_retries)
+    config = engine.get_client_config()
+    arn, user_id = await _identify_caller(parse_signed_request(request.fields, config), config.max_retries)
     try:
         principal = parse_arn(arn)
     except ValueError as error:
@@ -110,9 +116,9 @@ async def _check_principal(engine: AWSAuthEngine, role: Role, principal: IAMPrin
 async def _is_bound(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
     """Return whether the role is bound to the principal. Query AWS for its path only if a wildcard needs it."""
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
-    if _role_names_principal(role, principal, arn, user_id) or is_bound_for_any_path(principal, wildcards):
+    if _role_names_principal(role, principal, arn, user_id) or matches_wildcard_for_any_path(principal, wildcards):
         return True
-    return bool(wildcards) and is_bound(await _resolve_full_arn(engine, principal, arn, user_id), wildcards)
+    return bool(wildcards) and matches_bound_arn(await _resolve_full_arn(engine, principal, arn, user_id), wildcards)
 
 
 def _role_names_principal(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:

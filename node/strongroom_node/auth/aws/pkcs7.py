@@ -17,10 +17,10 @@ DEPTH_MAX: Final = 16
 _SIGNED_DATA: Final = bytes.fromhex("2a864886f70d010702")
 _MESSAGE_DIGEST: Final = bytes.fromhex("2a864886f70d010904")
 _HASHES: Final[dict[bytes, hashes.HashAlgorithm]] = {
-    bytes.fromhex("2b0e03021a"): hashes.SHA1(),  # noqa: S303 - AWS signs so with its DSA keys, and not otherwise
+    bytes.fromhex("2b0e03021a"): hashes.SHA1(),  # noqa: S303 - AWS's DSA signatures always use SHA-1
     bytes.fromhex("608648016503040201"): hashes.SHA256(),
 }
-_SEQUENCE, _SET, _OCTETS, _CONTEXT_0 = 0x30, 0x31, 0x04, 0xA0
+_SEQUENCE, _SET, _OCTET_STRING, _CONTEXT_0 = 0x30, 0x31, 0x04, 0xA0
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,11 +32,11 @@ class _ASN1Node:
     children: tuple["_ASN1Node", ...]
     encoded: bytes
 
-    def get_child(self, number: int, tag: int = _SEQUENCE) -> "_ASN1Node":
+    def get_child(self, index: int, tag: int = _SEQUENCE) -> "_ASN1Node":
         """Return the child at this index. Raise ValueError if it is missing or has a different tag."""
-        if number >= len(self.children) or self.children[number].tag != tag:
+        if index >= len(self.children) or self.children[index].tag != tag:
             raise ValueError("unexpected structure")
-        return self.children[number]
+        return self.children[index]
 
     def read_octets(self) -> bytes:
         """Return the bytes of an octet string, which BER may split into chunks."""
@@ -63,7 +63,7 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
     signed_bytes, signature = content, signer.children[-1]
     if signer.children[3].tag == _CONTEXT_0:
         signed_bytes = _verify_attributes(signer.children[3], content, algorithm)
-    if signature.tag != _OCTETS or not any(
+    if signature.tag != _OCTET_STRING or not any(
         is_signed_by(certificate, signature.value, signed_bytes, algorithm) for certificate in certificates
     ):
         raise ValueError("failed to verify the signature")
@@ -111,7 +111,7 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
             length, offset = int.from_bytes(data[offset : offset + size]), offset + size
         end = offset + length
         if end > len(data):
-            raise ValueError("cut off")
+            raise ValueError("the value is truncated")
         if not tag & 0x20:
             return _ASN1Node(tag, data[offset:end], (), data[start:end]), end
     children: list[_ASN1Node] = []
@@ -120,5 +120,5 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
         children.append(child)
         if end is not None and offset > end:
             raise ValueError("a value extends beyond its container")
-    after = offset + 2 if end is None else offset
-    return _ASN1Node(tag, b"", tuple(children), data[start:after]), after
+    next_offset = offset + 2 if end is None else offset
+    return _ASN1Node(tag, b"", tuple(children), data[start:next_offset]), next_offset

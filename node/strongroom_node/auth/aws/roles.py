@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.arn import is_wildcard, parse_arn, validate_bound_arn
-from strongroom_node.auth.aws.engine import EC2, IAM, INSTANCE, ROLES, AWSAuthEngine, Role
+from strongroom_node.auth.aws.engine import EC2, EC2_INSTANCE_TYPE, IAM, ROLES, AWSAuthEngine, Role
 from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
@@ -20,15 +20,15 @@ from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 PRINCIPALS_MAX: Final = 64
 """Writing a role costs one AWS call per principal."""
 
-BOUNDS: Final = {
+INSTANCE_CONSTRAINTS: Final = {
     "bound_account_id": "Allowed account IDs of instances.",
     "bound_ami_id": "Allowed AMI IDs of instances.",
-    "bound_ec2_instance_id": "Instances.",
+    "bound_ec2_instance_id": "Allowed instance IDs.",
     "bound_iam_instance_profile_arn": "Allowed instance profile ARNs; a trailing * is a wildcard.",
     "bound_iam_role_arn": "Allowed IAM role ARNs of instances; a trailing * is a wildcard.",
     "bound_region": "Allowed regions of instances.",
     "bound_subnet_id": "Allowed subnet IDs of instances.",
-    "bound_vpc_id": "VPCs of instances.",
+    "bound_vpc_id": "Allowed VPC IDs of instances.",
 }
 _COPIED_FIELDS: Final = (
     "inferred_entity_type",
@@ -48,7 +48,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
         "bound_iam_principal_id": role.principal_ids,
         "resolve_aws_unique_ids": role.resolves_ids,
         "role_id": role.role_id,
-        **{name: role.bounds.get(name, ()) for name in BOUNDS},
+        **{name: role.bounds.get(name, ()) for name in INSTANCE_CONSTRAINTS},
         **{name: getattr(role, name) for name in _COPIED_FIELDS},
     }
     return data | role.token.describe()
@@ -88,14 +88,16 @@ async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, .
 
 def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
-    kind = request.get("auth_type", IAM) if before is None else request.fields.get("auth_type", before.auth_type)
-    if kind not in {IAM, EC2}:
-        raise BadRequest(f"unrecognized auth_type: {kind[:64]}")
-    if before is not None and kind != before.auth_type:
+    auth_type = request.get("auth_type", IAM) if before is None else request.fields.get("auth_type", before.auth_type)
+    if auth_type not in {IAM, EC2}:
+        raise BadRequest(f"unrecognized auth_type: {auth_type[:64]}")
+    if before is not None and auth_type != before.auth_type:
         raise BadRequest("changing auth_type on a role is not allowed")
-    role = before or Role(auth_type=kind, role_id=random_uuid(), tag_key=random_bytes(32))
+    role = before or Role(auth_type=auth_type, role_id=random_uuid(), tag_key=random_bytes(32))
     changes: dict[str, Any] = {name: request.fields[name] for name in _COPIED_FIELDS if request.has(name)}
-    changes["bounds"] = role.bounds | {name: tuple(request.fields[name]) for name in BOUNDS if request.has(name)}
+    changes["bounds"] = role.bounds | {
+        name: tuple(request.fields[name]) for name in INSTANCE_CONSTRAINTS if request.has(name)
+    }
     if request.has("bound_iam_principal_arn"):
         changes["principals"] = tuple(request.fields["bound_iam_principal_arn"])
     if request.has("resolve_aws_unique_ids"):
@@ -114,7 +116,7 @@ def validate_role(role: Role) -> None:
     allows_migration, is_single_login = role.allow_instance_migration, role.disallow_reauthentication
     for is_invalid, message in (
         (
-            infers_entity and (is_ec2 or role.inferred_entity_type != INSTANCE),
+            infers_entity and (is_ec2 or role.inferred_entity_type != EC2_INSTANCE_TYPE),
             "inferred_entity_type must be ec2_instance, and requires the iam auth_type",
         ),
         (
@@ -123,7 +125,7 @@ def validate_role(role: Role) -> None:
         ),
         (
             configured_bounds and not (is_ec2 or infers_entity),
-            f"specified {configured_bounds[:1]} but not allowing ec2 auth_type or inferring {INSTANCE}",
+            f"specified {configured_bounds[:1]} but not allowing ec2 auth_type or inferring {EC2_INSTANCE_TYPE}",
         ),
         (role.principals and is_ec2, "specified bound_iam_principal_arn but not allowing iam auth_type"),
         (not configured_bounds and not role.principals, "at least one bound parameter should be specified on the role"),
@@ -159,9 +161,9 @@ PATHS = (
             "resolve_aws_unique_ids": Bool(
                 "Bind principals by their AWS unique IDs instead of their names.", default=True
             ),
-            **{name: StringList(description) for name, description in BOUNDS.items()},
+            **{name: StringList(description) for name, description in INSTANCE_CONSTRAINTS.items()},
             "inferred_entity_type": Text(
-                f"{INSTANCE}: treat the session name as an instance ID, and check that instance."
+                f"{EC2_INSTANCE_TYPE}: treat the session name as an instance ID, and check that instance."
             ),
             "inferred_aws_region": Text("Region of inferred instances."),
             "allow_instance_migration": Bool("Let an instance that was stopped and started log in with a new nonce."),

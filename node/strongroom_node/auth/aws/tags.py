@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.aws.engine import AWSAuthEngine, Role
-from strongroom_node.auth.aws.lists import TAGS, ListEntry, declare_list_paths, load_entry, put_entry
+from strongroom_node.auth.aws.lists import DENY_LIST, ListEntry, declare_list_paths, load_entry, put_entry
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
 from strongroom_node.sdk.names.validation import validate_name
@@ -76,7 +76,7 @@ def verify_instance_tag(engine: AWSAuthEngine, name: str, role: Role, value: str
         raise PermissionDenied(str(error)) from error
     if tag.role != name.lower() or tag.instance_id not in {"", instance_id}:
         raise PermissionDenied("role tag is for another role or instance")
-    if load_entry(engine.view, TAGS, value) is not None:
+    if load_entry(engine.view, DENY_LIST, value) is not None:
         raise PermissionDenied("role tag is deny listed")
     if not set(tag.policies or ()) <= {*role.token.policies, "default"}:
         raise PermissionDenied("policies on the role tag must be subset of policies on the role")
@@ -121,7 +121,7 @@ async def deny_tag(engine: AWSAuthEngine, value: str) -> None:
     now = engine.system.now()
     with engine.view.transaction() as tx:
         expiry = now + max(tag.max_ttl, engine.system.max_lease_ttl())
-        put_entry(tx, TAGS, value, ListEntry(created=now, expires=expiry))
+        put_entry(tx, DENY_LIST, value, ListEntry(created=now, expires=expiry))
     await tx.commit()
 
 
@@ -145,5 +145,5 @@ PATHS = (
         title="Create a role tag",
         offered_if=({"role_tag": True},),
     ),
-    *declare_list_paths(TAGS, deny_tag),
+    *declare_list_paths(DENY_LIST, deny_tag),
 )

@@ -1,4 +1,4 @@
-"""Compare a role's bindings with a token's claims and with the resource that a login names. No I/O.
+"""Compare a role's bindings with a token's claims and with the resource that a login request specifies. No I/O.
 
 Azure's names are case-insensitive. Resource IDs are compared by whole segments, so `web` never matches `web2`.
 """
@@ -13,7 +13,7 @@ from strongroom_node.sdk.errors import BadRequest
 
 VIRTUAL_MACHINES: Final = "Microsoft.Compute/virtualMachines"
 SCALE_SETS: Final = "Microsoft.Compute/virtualMachineScaleSets"
-UNBOUND_IDENTITY: Final = (
+UNBOUND_IDENTITY_MESSAGE: Final = (
     "expected specific bound_group_ids or bound_service_principal_ids; both cannot be empty or '*'"
 )
 
@@ -33,8 +33,8 @@ class ResourceID(NamedTuple):
     name: str
 
 
-class NamedResource(NamedTuple):
-    """The fields in which a login names its resource. None of them is verified."""
+class ClaimedResource(NamedTuple):
+    """The resource fields of a login request, which the caller supplies and which are not yet verified."""
 
     subscription_id: str = ""
     resource_group_name: str = ""
@@ -51,13 +51,13 @@ class NamedResource(NamedTuple):
                 raise BadRequest(f"invalid {field}: Azure does not allow this name")
 
     def build_id(self, kind: str, name: str) -> str:
-        """Return the ID of a resource in the named resource group."""
+        """Return the ID of a resource in the claimed resource group."""
         return (
             f"/subscriptions/{self.subscription_id}/resourceGroups/{self.resource_group_name}/providers/{kind}/{name}"
         )
 
     def contains(self, resource: ResourceID) -> bool:
-        """Return whether a resource is in the named subscription and resource group."""
+        """Return whether a resource is in the claimed subscription and resource group."""
         return is_same_name(resource.subscription_id, self.subscription_id) and is_same_name(
             resource.group, self.resource_group_name
         )
@@ -78,14 +78,14 @@ def is_same_name(first: str, second: str) -> bool:
 
 
 def is_allowed(value: str, bound: Sequence[str]) -> bool:
-    """Return whether a binding is empty or has the value."""
+    """Return whether a binding is empty or contains the value."""
     return not bound or any(is_same_name(value, bound_value) for bound_value in bound)
 
 
 def check_identity(role: Role, claims: IdentityClaims) -> None:
     """Raise BadRequest unless the role allows the token's principal and one of its groups."""
     if not role.binds_identity:
-        raise BadRequest(UNBOUND_IDENTITY)
+        raise BadRequest(UNBOUND_IDENTITY_MESSAGE)
     if role.bound_service_principal_ids != ("*",) and not is_allowed(claims.oid, role.bound_service_principal_ids):
         raise BadRequest(f"service principal not authorized: {claims.oid}")
     bound_groups = {group.lower() for group in role.bound_group_ids}
@@ -93,24 +93,24 @@ def check_identity(role: Role, claims: IdentityClaims) -> None:
         raise BadRequest(f"groups not authorized: none of the token's {len(claims.groups)} groups is bound to the role")
 
 
-def select_confirmed_fields(named_resource: NamedResource, claims: IdentityClaims) -> NamedResource:
-    """Return the named fields that one of the token's resource IDs confirms. The others are empty."""
-    confirmed_fields = NamedResource()
+def select_confirmed_fields(claimed_resource: ClaimedResource, claims: IdentityClaims) -> ClaimedResource:
+    """Return the claimed fields that one of the token's resource IDs confirms. The others are empty."""
+    confirmed_fields = ClaimedResource()
     for text in (claims.xms_az_rid, claims.xms_mirid):
         resource = parse_resource_id(text)
-        if resource is not None and named_resource.contains(resource):
+        if resource is not None and claimed_resource.contains(resource):
             is_vm = is_same_name(resource.kind, VIRTUAL_MACHINES)
-            confirmed_fields = NamedResource(
-                named_resource.subscription_id,
-                named_resource.resource_group_name,
-                named_resource.vm_name
-                if is_vm and is_same_name(resource.name, named_resource.vm_name)
+            confirmed_fields = ClaimedResource(
+                claimed_resource.subscription_id,
+                claimed_resource.resource_group_name,
+                claimed_resource.vm_name
+                if is_vm and is_same_name(resource.name, claimed_resource.vm_name)
                 else confirmed_fields.vm_name,
-                named_resource.vmss_name
-                if _is_in_scale_set(resource, named_resource.vmss_name)
+                claimed_resource.vmss_name
+                if _is_in_scale_set(resource, claimed_resource.vmss_name)
                 else confirmed_fields.vmss_name,
-                named_resource.resource_id
-                if is_same_name(text, named_resource.resource_id)
+                claimed_resource.resource_id
+                if is_same_name(text, claimed_resource.resource_id)
                 else confirmed_fields.resource_id,
             )
     return confirmed_fields

@@ -21,8 +21,8 @@ class _Delay(SignedDuration):
     __slots__ = ()
 
     def coerce(self, value: Any) -> Any:
-        is_read_back = isinstance(value, int) and _NANOSECONDS <= abs(value) < 1 << 63
-        return SignedDuration.coerce(self, value // _NANOSECONDS if is_read_back else value)
+        is_nanoseconds = isinstance(value, int) and _NANOSECONDS <= abs(value) < 1 << 63
+        return SignedDuration.coerce(self, value // _NANOSECONDS if is_nanoseconds else value)
 
 
 def _describe_config(config: Config) -> dict[str, Any]:

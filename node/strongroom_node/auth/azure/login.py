@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.auth.azure.bindings import NamedResource, check_identity, select_confirmed_fields
+from strongroom_node.auth.azure.bindings import ClaimedResource, check_identity, select_confirmed_fields
 from strongroom_node.auth.azure.engine import CONFIG, ROLES, AzureAuthEngine, Role
 from strongroom_node.auth.azure.resources import verify_resource
 from strongroom_node.auth.azure.tenant import IdentityClaims
@@ -26,15 +26,15 @@ async def login(engine: AzureAuthEngine, request: Request) -> Response | None:
         raise BadRequest(f'invalid role name "{name[:64]}"')
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    named_resource = NamedResource(*(request.get(field, "") for field in NamedResource._fields))
-    named_resource.validate()
+    claimed_resource = ClaimedResource(*(request.get(field, "") for field in ClaimedResource._fields))
+    claimed_resource.validate()
     config = CONFIG.get(engine.view)
     claims = await engine.get_verifier(config).verify(token, engine.require_setting(config, "resource"))
     check_identity(role, claims)
     if role.binds_resource:
-        verified = await verify_resource(engine, role, claims, named_resource)
+        verified = await verify_resource(engine, role, claims, claimed_resource)
     else:
-        verified = select_confirmed_fields(named_resource, claims)
+        verified = select_confirmed_fields(claimed_resource, claims)
     require_unchanged((role, config), (engine.get_role(name), CONFIG.get(engine.view)))
     return Response(login=_build_login(name, role, claims, verified))
 
@@ -50,7 +50,7 @@ def _require_field(request: Request, name: str) -> str:
     return value
 
 
-def _build_login(role_name: str, role: Role, claims: IdentityClaims, verified: NamedResource) -> Login:
+def _build_login(role_name: str, role: Role, claims: IdentityClaims, verified: ClaimedResource) -> Login:
     """Build the login. Policy templates trust alias metadata, so it has only the fields that were verified."""
     fields = {**verified._asdict(), "app_id": claims.appid}
     metadata = {"subscription_id": "", "resource_group_name": ""} | {
@@ -69,7 +69,7 @@ def _build_login(role_name: str, role: Role, claims: IdentityClaims, verified: N
 
 
 async def renew(engine: AzureAuthEngine, request: Request) -> Response | None:
-    """Renew a token with the role's current TTLs. Raises BadRequest if the role is gone."""
+    """Renew a token with the role's current TTLs. Raises BadRequest if the role no longer exists."""
     role = engine.get_role(str(request.secret_data.get("role", "")))
     if role is None:
         raise BadRequest("failed to renew entry: the role no longer exists")

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.auth.azure.bindings import (
     SCALE_SETS,
     VIRTUAL_MACHINES,
-    NamedResource,
+    ClaimedResource,
     is_allowed,
     is_same_name,
     parse_resource_id,
@@ -55,21 +55,21 @@ class _ResourceType(msgspec.Struct, rename="camel"):
 
 
 async def verify_resource(
-    engine: AzureAuthEngine, role: Role, claims: IdentityClaims, named_resource: NamedResource
-) -> NamedResource:
+    engine: AzureAuthEngine, role: Role, claims: IdentityClaims, claimed_resource: ClaimedResource
+) -> ClaimedResource:
     """Check the role's resource bindings, and return the fields that are verified. Raises BadRequest."""
-    confirmed_fields = _check_named_fields(role, claims, named_resource)
+    confirmed_fields = _check_claimed_fields(role, claims, claimed_resource)
     client = engine.get_client()
-    is_group_allowed = is_allowed(named_resource.resource_group_name, role.bound_resource_groups)
+    is_group_allowed = is_allowed(claimed_resource.resource_group_name, role.bound_resource_groups)
     # Azure's errors would show a caller which resources exist in the other resource groups.
-    resource = await _fetch_named_resource(engine, client, named_resource) if is_group_allowed else None
+    resource = await _fetch_claimed_resource(engine, client, claimed_resource) if is_group_allowed else None
     if resource is not None and await _has_principal(client, resource, claims.oid):
         _check_location(role, resource.location)
-        return confirmed_fields if named_resource.vm_name or named_resource.vmss_name else named_resource
+        return confirmed_fields if claimed_resource.vm_name or claimed_resource.vmss_name else claimed_resource
     # A pod's workload identity is attached to no resource. Only its own resource group and location are known.
     if claims.appid and not role.bound_scale_sets:
-        for group in role.bound_resource_groups or (named_resource.resource_group_name,):
-            identity_group = NamedResource(named_resource.subscription_id, group)
+        for group in role.bound_resource_groups or (claimed_resource.resource_group_name,):
+            identity_group = ClaimedResource(claimed_resource.subscription_id, group)
             if identity := await _find_user_identity(client, identity_group, claims.appid):
                 _check_location(role, identity.location)
                 return identity_group
@@ -78,24 +78,24 @@ async def verify_resource(
     raise BadRequest("neither token object id nor token app id match expected identities")
 
 
-def _check_named_fields(role: Role, claims: IdentityClaims, named_resource: NamedResource) -> NamedResource:
-    """Run the checks that need no call, and return the fields that the token confirms."""
-    if not named_resource.subscription_id or not named_resource.resource_group_name:
+def _check_claimed_fields(role: Role, claims: IdentityClaims, claimed_resource: ClaimedResource) -> ClaimedResource:
+    """Run the checks that need no call to Azure, and return the fields that the token confirms."""
+    if not claimed_resource.subscription_id or not claimed_resource.resource_group_name:
         raise BadRequest("subscription_id and resource_group_name are required")
-    if not is_allowed(named_resource.subscription_id, role.bound_subscription_ids):
+    if not is_allowed(claimed_resource.subscription_id, role.bound_subscription_ids):
         raise BadRequest("subscription not authorized")
-    if role.bound_scale_sets and not named_resource.vmss_name:
+    if role.bound_scale_sets and not claimed_resource.vmss_name:
         raise BadRequest("scale set requires the vmss_name field to be set")
-    if not is_allowed(named_resource.vmss_name, role.bound_scale_sets):
+    if not is_allowed(claimed_resource.vmss_name, role.bound_scale_sets):
         raise BadRequest("scale set not authorized")
-    confirmed_fields = select_confirmed_fields(named_resource, claims)
-    field = "vmss_name" if named_resource.vmss_name else "vm_name"
-    if getattr(named_resource, field):
+    confirmed_fields = select_confirmed_fields(claimed_resource, claims)
+    field = "vmss_name" if claimed_resource.vmss_name else "vm_name"
+    if getattr(claimed_resource, field):
         if not claims.xms_mirid and not claims.xms_az_rid:
             raise BadRequest("xms_az_rid and xms_mirid claims are missing from token")
         if not getattr(confirmed_fields, field):
             raise BadRequest(f"the token's xms_az_rid and xms_mirid claims do not match {field} and its resource group")
-        if not is_allowed(named_resource.resource_group_name, role.bound_resource_groups):
+        if not is_allowed(claimed_resource.resource_group_name, role.bound_resource_groups):
             raise BadRequest("resource group not authorized")
     return confirmed_fields
 
@@ -106,29 +106,32 @@ def _check_location(role: Role, location: str | None) -> None:
         raise BadRequest("location not authorized")
 
 
-async def _fetch_named_resource(
-    engine: AzureAuthEngine, client: AzureClient, named_resource: NamedResource
+async def _fetch_claimed_resource(
+    engine: AzureAuthEngine, client: AzureClient, claimed_resource: ClaimedResource
 ) -> _Resource | None:
-    """Return the scale set, or else the virtual machine, or else the resource that a login names, if any."""
-    if named_resource.vmss_name:
+    """Return the scale set, or else the virtual machine, or else the resource that the caller claims, if any."""
+    if claimed_resource.vmss_name:
         return await _fetch(
-            client, named_resource.build_id(SCALE_SETS, named_resource.vmss_name), COMPUTE_API_VERSION, _Resource
+            client, claimed_resource.build_id(SCALE_SETS, claimed_resource.vmss_name), COMPUTE_API_VERSION, _Resource
         )
-    if named_resource.vm_name:
+    if claimed_resource.vm_name:
         return await _fetch(
-            client, named_resource.build_id(VIRTUAL_MACHINES, named_resource.vm_name), COMPUTE_API_VERSION, _Resource
+            client,
+            claimed_resource.build_id(VIRTUAL_MACHINES, claimed_resource.vm_name),
+            COMPUTE_API_VERSION,
+            _Resource,
         )
-    if not named_resource.resource_id:
+    if not claimed_resource.resource_id:
         return None
-    resource = parse_resource_id(named_resource.resource_id)
+    resource = parse_resource_id(claimed_resource.resource_id)
     if resource is None:
         raise BadRequest("resource_id must be /subscriptions/ID/resourceGroups/GROUP/providers/NAMESPACE/TYPE/NAME")
-    if not named_resource.contains(resource):
+    if not claimed_resource.contains(resource):
         raise BadRequest("provided resource_id does not match subscription_id and resource_group_name")
     if resource.kind.lower() not in engine.api_versions:
         engine.api_versions |= await _fetch_api_versions(client, resource.subscription_id, resource.kind)
     api_version = engine.api_versions.get(resource.kind.lower(), DEFAULT_API_VERSION)
-    return await _fetch(client, named_resource.resource_id, api_version, _Resource)
+    return await _fetch(client, claimed_resource.resource_id, api_version, _Resource)
 
 
 async def _fetch_api_versions(client: AzureClient, subscription_id: str, kind: str) -> dict[str, str]:
@@ -165,7 +168,7 @@ async def _has_principal(client: AzureClient, resource: _Resource, principal_id:
     return False
 
 
-async def _find_user_identity(client: AzureClient, group: NamedResource, client_id: str) -> _UserIdentity | None:
+async def _find_user_identity(client: AzureClient, group: ClaimedResource, client_id: str) -> _UserIdentity | None:
     """Return the user-assigned identity with a client ID in a resource group. The permission to list is optional."""
     try:
         collection = group.build_id(USER_IDENTITIES, "")

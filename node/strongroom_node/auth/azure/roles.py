@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.auth.azure.bindings import UNBOUND_IDENTITY
+from strongroom_node.auth.azure.bindings import UNBOUND_IDENTITY_MESSAGE
 from strongroom_node.auth.azure.engine import ROLES, AzureAuthEngine, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList
@@ -11,7 +11,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
-_WHOLE_TENANT: Final = (
+_ENTIRE_TENANT_WARNING: Final = (
     "every application and user of the tenant can log in, including guests; bind specific IDs or a resource group"
 )
 _BINDINGS: Final = {
@@ -43,9 +43,9 @@ async def _write_role(engine: AzureAuthEngine, request: Request) -> Response | N
     """Store a role. As in Vault, it may lack a principal and a group, but then no login succeeds."""
     role = await ROLES.change(engine, request, update_role)
     if not role.binds_identity:
-        return Response(warnings=[f"every login will fail: {UNBOUND_IDENTITY}"])
+        return Response(warnings=[f"every login will fail: {UNBOUND_IDENTITY_MESSAGE}"])
     if (*role.bound_service_principal_ids, *role.bound_group_ids) == ("*",) and not role.binds_resource:
-        return Response(warnings=[_WHOLE_TENANT])
+        return Response(warnings=[_ENTIRE_TENANT_WARNING])
     return None
 
 

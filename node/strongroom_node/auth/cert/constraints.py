@@ -17,16 +17,16 @@ def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
     """Return whether a certificate's names and extensions satisfy the role's constraints."""
     names = CertificateNames(leaf)
     constraints = (
-        (role.allowed_names, [*names.common, *names.dns, *names.emails]),
-        (role.allowed_common_names, names.common),
+        (role.allowed_names, [*names.common_names, *names.dns, *names.emails]),
+        (role.allowed_common_names, names.common_names),
         (role.allowed_dns_sans, names.dns),
         (role.allowed_email_sans, names.emails),
         (role.allowed_uri_sans, names.uris),
-        (role.allowed_organizational_units, names.units),
+        (role.allowed_organizational_units, names.organizational_units),
         (role.allowed_organizations, names.organizations),
     )
     do_names_match = all(
-        not patterns or any(matches_any(text, patterns) for text in texts) for patterns, texts in constraints
+        not patterns or any(matches_any(text, patterns) for text in values) for patterns, values in constraints
     )
     return do_names_match and _has_extensions(role, leaf)
 
@@ -36,8 +36,8 @@ class CertificateNames:
 
     def __init__(self, leaf: x509.Certificate) -> None:
         """Read the subject and its alternative names."""
-        self.common = _read_subject_attributes(leaf, NameOID.COMMON_NAME)[-1:]
-        self.units = _read_subject_attributes(leaf, NameOID.ORGANIZATIONAL_UNIT_NAME)
+        self.common_names = _read_subject_attributes(leaf, NameOID.COMMON_NAME)[-1:]
+        self.organizational_units = _read_subject_attributes(leaf, NameOID.ORGANIZATIONAL_UNIT_NAME)
         self.organizations = _read_subject_attributes(leaf, NameOID.ORGANIZATION_NAME)
         self.dns: list[str] = []
         self.emails: list[str] = []
@@ -67,11 +67,11 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
     """Return whether each `oid:pattern` matches its extension's string, and each `hex:oid:pattern` its bytes."""
     if not role.required_extensions:
         return True
-    texts = decode_extensions(leaf)
+    values = decode_extensions(leaf)
     raw = {extension.oid.dotted_string: extension.value.public_bytes().hex() for extension in leaf.extensions}
     for requirement in role.required_extensions:
         oid, _, pattern = requirement.removeprefix("hex:").partition(":")
-        values_by_oid, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (texts, pattern)
+        values_by_oid, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (values, pattern)
         if oid not in values_by_oid or not matches_any(values_by_oid[oid], [pattern]):
             return False
     return True

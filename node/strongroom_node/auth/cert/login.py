@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from strongroom_node.auth.cert import ocsp
 from strongroom_node.auth.cert.constraints import CertificateNames, decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
-from strongroom_node.auth.cert.records import REVOKED, ROLES, StoredCRL
+from strongroom_node.auth.cert.records import REVOCATION_MARKER, ROLES, StoredCRL
 from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
 from strongroom_node.sdk.crypto.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -22,10 +22,10 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_NO_ROLE: Final = "no chain matching all constraints could be found for this login certificate"
+_NO_MATCHING_ROLE_MESSAGE: Final = "no chain matching all constraints could be found for this login certificate"
 PUBLIC_KEY: Final = "public_key"
 KEY_IDS: Final = "key_ids"
-"""What a token from Vault has instead of `PUBLIC_KEY`: the subject and authority key IDs, as in its metadata."""
+"""Replaces `PUBLIC_KEY` in the internal data of a token from Vault, and holds the subject and authority key IDs."""
 
 
 class RoleMatch(NamedTuple):
@@ -53,7 +53,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
             metadata=metadata,
             internal={PUBLIC_KEY: hash_public_key(leaf)},
             token=role.token,
-            records=(ROLES.prefix + match.name, REVOKED),
+            records=(ROLES.prefix + match.name, REVOCATION_MARKER),
         )
     )
 
@@ -89,7 +89,7 @@ def _is_same_client(internal: Mapping[str, Any], metadata: Mapping[str, str], le
 
 
 def _get_common_name(leaf: x509.Certificate) -> str:
-    return next(iter(CertificateNames(leaf).common), "")
+    return next(iter(CertificateNames(leaf).common_names), "")
 
 
 def _parse_client_chain(request: Request) -> Chain:
@@ -119,10 +119,10 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
             ):
                 continue
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
-        is_same = current_role is not None and current_role.role == role
-        if is_same and not _is_revoked(match.chain, engine.load_crls()):
+        is_role_unchanged = current_role is not None and current_role.role == role
+        if is_role_unchanged and not _is_revoked(match.chain, engine.load_crls()):
             return match
-    raise BadRequest(_NO_ROLE)
+    raise BadRequest(_NO_MATCHING_ROLE_MESSAGE)
 
 
 def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[RoleMatch]:
@@ -133,9 +133,9 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
     leaf, *intermediates = chain
     chains: dict[str, Chain] = {}
     reasons = [""]
-    for text, loaded_role in {candidate.role.certificate: candidate for candidate in roles.values()}.items():
+    for ca_bundle, loaded_role in {candidate.role.certificate: candidate for candidate in roles.values()}.items():
         try:
-            chains[text] = loaded_role.trust_anchors.verify_chain(leaf, tuple(intermediates), now)
+            chains[ca_bundle] = loaded_role.trust_anchors.verify_chain(leaf, tuple(intermediates), now)
         except CertificateUntrusted as error:
             reasons.append(str(error))
     if not chains:
@@ -166,10 +166,10 @@ def hash_public_key(leaf: x509.Certificate) -> str:
 
 def _build_metadata(match: RoleMatch, leaf: x509.Certificate) -> dict[str, str]:
     """Build the token metadata. OIDs are written with dashes, because dots separate the parts of a template."""
-    texts = decode_extensions(leaf)
+    extension_values = decode_extensions(leaf)
     allowed = match.loaded_role.role.allowed_metadata_extensions
     return {
-        **{oid.replace(".", "-"): texts[oid] for oid in allowed if oid in texts},
+        **{oid.replace(".", "-"): extension_values[oid] for oid in allowed if oid in extension_values},
         "authority_key_id": _format_key_id(leaf, x509.AuthorityKeyIdentifier),
         "cert_name": match.name,
         "common_name": _get_common_name(leaf),

@@ -28,11 +28,11 @@ CACHE_TTL_SECONDS_MAX: Final = 3600.0
 """Maximum time to cache a response. CAs issue responses that are valid for days, but may revoke sooner."""
 
 _RETRY_DELAY_SECONDS: Final = 0.05
-_SKEW: Final = timedelta(minutes=5)
+_CLOCK_SKEW: Final = timedelta(minutes=5)
 _DELEGATES_MAX: Final = 4
 """Maximum number of certificates in a response that are considered as delegated responders."""
 
-_STATUSES: Final = {ocsp.OCSPCertStatus.GOOD: True, ocsp.OCSPCertStatus.REVOKED: False}
+_IS_GOOD_BY_STATUS: Final = {ocsp.OCSPCertStatus.GOOD: True, ocsp.OCSPCertStatus.REVOKED: False}
 
 
 class OCSPQuery(NamedTuple):
@@ -142,11 +142,11 @@ def _extract_status(
         if cert_id != (request.serial_number, request.issuer_key_hash, request.issuer_name_hash):
             continue
         next_update = single_response.next_update_utc
-        if single_response.this_update_utc > current_time + _SKEW or (
-            next_update is not None and next_update < current_time - _SKEW
+        if single_response.this_update_utc > current_time + _CLOCK_SKEW or (
+            next_update is not None and next_update < current_time - _CLOCK_SKEW
         ):
             return None
-        is_good = _STATUSES.get(single_response.certificate_status)
+        is_good = _IS_GOOD_BY_STATUS.get(single_response.certificate_status)
         expires_at = now if next_update is None else min(next_update.timestamp(), now + CACHE_TTL_SECONDS_MAX)
         if max_age and is_good:  # an old response still proves a revocation
             expires_at = min(expires_at, stale_at := single_response.this_update_utc.timestamp() + max_age)

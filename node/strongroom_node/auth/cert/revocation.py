@@ -26,8 +26,8 @@ REFRESH_SECONDS_MAX: Final = 3600.0
 _CRL_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeName, x509.CRLNumber, x509.FreshestCRL)
 _ENTRY_EXTENSIONS: Final = (x509.CRLReason, x509.InvalidityDate)
 
-_PEM: Final = b"-----BEGIN"
-_UNVERIFIED: Final = "the CRL's signature was not verified: no role has the certificate of its issuer"
+_PEM_PREFIX: Final = b"-----BEGIN"
+_UNVERIFIED_CRL_WARNING: Final = "the CRL's signature was not verified: no role has the certificate of its issuer"
 _log = structlog.get_logger("cert")
 
 
@@ -49,7 +49,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
         raise BadRequest("one of 'crl' or 'url' must be provided")
     crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
     await CRLS.change(engine, request, lambda _before, _request: crl)
-    return build_empty_response(_UNVERIFIED) if crl.url and crl.is_unverified else None
+    return build_empty_response(_UNVERIFIED_CRL_WARNING) if crl.url and crl.is_unverified else None
 
 
 async def refresh_crls(engine: CertEngine) -> float:
@@ -82,7 +82,7 @@ async def refresh_crls(engine: CertEngine) -> float:
 def _select_replacement(crl: StoredCRL, before: StoredCRL) -> StoredCRL:
     """Return what to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
 
-    A CRL from a takeover has no issuer to compare with, and only a common entry shows that a verified CRL is from the
+    A CRL from a takeover has no issuer to compare with, and only a shared serial shows that a verified CRL is from the
     same CA. Any other CRL may only add serial numbers to it.
     """
     if before.issuer:
@@ -135,7 +135,7 @@ def parse_crl(data: bytes, url: str, ca_certificates: list[x509.Certificate]) ->
     if len(data) > CRL_BYTES_MAX:
         raise BadRequest(f"a CRL must have at most {CRL_BYTES_MAX} bytes")
     try:
-        crl = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
+        crl = (x509.load_pem_x509_crl if _PEM_PREFIX in data else x509.load_der_x509_crl)(data)
         issuer_text = normalize_distinguished_name(crl.issuer)
         issuers = [
             certificate

@@ -42,7 +42,7 @@ class TrustAnchors:
     def __init__(self, certificates: Chain) -> None:
         """Build the trust store that all verifications share."""
         self.certificates = certificates
-        self._names = {certificate.subject for certificate in certificates}
+        self._subjects = {certificate.subject for certificate in certificates}
         self._store = Store(list(certificates))
 
     def verify_chain(self, leaf: x509.Certificate, intermediates: Chain, now: datetime) -> Chain:
@@ -57,9 +57,9 @@ class TrustAnchors:
             return (leaf,)
         intermediates_by_subject = {
             certificate.subject: certificate
-            for certificate in sorted(intermediates, key=lambda certificate: certificate.issuer in self._names)
+            for certificate in sorted(intermediates, key=lambda certificate: certificate.issuer in self._subjects)
         }
-        if not self._names.intersection(
+        if not self._subjects.intersection(
             [leaf.issuer, *(certificate.issuer for certificate in intermediates_by_subject.values())]
         ):
             raise CertificateUntrusted

@@ -39,9 +39,9 @@ def check_account(role: Role, account: ServiceAccount) -> None:
 def check_location(role: Role, zone: str) -> None:
     """Raise BadRequest unless the role allows the zone. Bound zones take precedence over bound regions."""
     if role.bound_zones:
-        if zone not in strip_links(role.bound_zones):
+        if zone not in extract_resource_names(role.bound_zones):
             raise BadRequest(f'instance in "{zone}" is not in bound zones')
-    elif role.bound_regions and derive_region(zone) not in strip_links(role.bound_regions):
+    elif role.bound_regions and derive_region(zone) not in extract_resource_names(role.bound_regions):
         raise BadRequest(f'instance in "{zone}" is not in bound regions')
 
 
@@ -61,6 +61,6 @@ def derive_region(zone: str) -> str:
     return zone.rpartition("-")[0]
 
 
-def strip_links(names: Iterable[str]) -> list[str]:
+def extract_resource_names(names: Iterable[str]) -> list[str]:
     """Return the last segment of each name, which may be a self-link."""
     return [name.rpartition("/")[2] for name in names]

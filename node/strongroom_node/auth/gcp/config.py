@@ -14,8 +14,8 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import parse_base_url
 
-_ALIASES: Final = {"iam_alias": (ROLE_ID, "unique_id"), "gce_alias": (ROLE_ID, "instance_id")}
-_METADATA: Final = {"iam_metadata": IAM_METADATA, "gce_metadata": GCE_METADATA}
+_ALIAS_CHOICES: Final = {"iam_alias": (ROLE_ID, "unique_id"), "gce_alias": (ROLE_ID, "instance_id")}
+_METADATA_CHOICES: Final = {"iam_metadata": IAM_METADATA, "gce_metadata": GCE_METADATA}
 _GOOGLE_ORIGIN: Final = re.compile(r"https://([a-z0-9-]+\.)+googleapis\.com(:443)?", re.ASCII | re.IGNORECASE)
 """Includes the names for Private Google Access and Private Service Connect. A path could select another API."""
 _KEY_FIELDS: Final = {
@@ -28,7 +28,7 @@ _KEY_FIELDS: Final = {
 
 def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without the private key."""
-    data = {name: getattr(config, name) for name in (*_ALIASES, *_METADATA)}
+    data = {name: getattr(config, name) for name in (*_ALIAS_CHOICES, *_METADATA_CHOICES)}
     data |= {name: value for name in _KEY_FIELDS if (value := getattr(config.credentials, name, ""))}
     if config.custom_endpoint:
         data["custom_endpoint"] = config.custom_endpoint
@@ -53,7 +53,7 @@ def _list_token_recipients(config: Config) -> set[str]:
     return {url for url in urls if not _GOOGLE_ORIGIN.fullmatch(url)}
 
 
-def _require_own_credentials(request: Request, before: Config, after: Config) -> None:
+def _require_credentials_for_custom_endpoints(request: Request, before: Config, after: Config) -> None:
     """Raise BadRequest if the write would give the caller access tokens of credentials that it does not have."""
     recipients = _list_token_recipients(after)
     if not recipients or request.get("credentials"):
@@ -72,15 +72,17 @@ def _require_own_credentials(request: Request, before: Config, after: Config) ->
 
 def update_config(request: Request, before: Config) -> Config:
     """Apply the request's fields. The value `default` resets a metadata list. Raises BadRequest."""
-    defaults: dict[str, Any] = {name: names for name, names in _METADATA.items() if request.get(name) == ["default"]}
-    defaults |= {name: ROLE_ID for name in _ALIASES if request.get(name) == ""}
+    defaults: dict[str, Any] = {
+        name: names for name, names in _METADATA_CHOICES.items() if request.get(name) == ["default"]
+    }
+    defaults |= {name: ROLE_ID for name in _ALIAS_CHOICES if request.get(name) == ""}
     endpoints = _merge_endpoints(before.custom_endpoint, request.get("custom_endpoint", {}))
     config = apply_request_fields(before, request, custom_endpoint=endpoints, **defaults)
-    _require_own_credentials(request, before, config)
-    for name, choices in _ALIASES.items():
+    _require_credentials_for_custom_endpoints(request, before, config)
+    for name, choices in _ALIAS_CHOICES.items():
         if getattr(config, name) not in choices:
             raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")
-    for name, names in _METADATA.items():
+    for name, names in _METADATA_CHOICES.items():
         if not set(getattr(config, name)).issubset(names):
             raise BadRequest(f"{name} contains an unavailable field, please select from {', '.join(names)}")
     return config

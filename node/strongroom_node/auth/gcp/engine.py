@@ -49,7 +49,7 @@ class GCPAuthEngine(GCPMount):
         return ROLES.get(self.view, name.lower()) if is_name(name) else None
 
     async def fetch_account_key(self, account: str, key_id: str) -> Key:
-        """Fetch a service account's public key. It is not cached, so a deleted key stops working at once.
+        """Fetch a service account's public key. It is not cached, so a deleted key stops working immediately.
 
         Raises BadRequest if the account has no such key.
         """

@@ -20,16 +20,16 @@ from strongroom_node.sdk.response import Response
 
 
 async def _log_in(engine: GCPAuthEngine, request: Request) -> Response | None:
-    name, text = resolve_login_role(engine, request), request.get("jwt", "").strip().removeprefix("\ufeff")
+    name, jwt = resolve_login_role(engine, request), request.get("jwt", "").strip().removeprefix("\ufeff")
     if not name:
         raise BadRequest("role is required")
     if (role := engine.get_role(name)) is None:
         raise BadRequest(f'role "{name[:64]}" not found')
-    if not text:
+    if not jwt:
         raise BadRequest("jwt argument is required")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    subject = await verify_token(engine, text, name, role)
+    subject = await verify_token(engine, jwt, name, role)
     account, groups = await _authorize(engine, role, subject)
     require_unchanged(role, engine.get_role(name))
     subject = TokenSubject(account.unique_id, account.email, subject.instance)
@@ -99,13 +99,13 @@ def resolve_login_role(_engine: GCPAuthEngine, request: Request) -> str:
 
 async def renew(engine: GCPAuthEngine, request: Request) -> Response | None:
     """Renew a token if its account or instance could still log in with its role. Raises BadRequest."""
-    stored = request.secret_data
-    if "subject" not in stored:  # a token from Vault whose metadata does not identify the caller
+    login_data = request.secret_data
+    if "subject" not in login_data:  # a token from Vault whose metadata does not identify the caller
         raise BadRequest("the token's role and service account are unknown: log in again")
-    role = engine.get_role(stored["role"])
-    subject = msgspec.convert(stored["subject"], TokenSubject)
+    role = engine.get_role(login_data["role"])
+    subject = msgspec.convert(login_data["subject"], TokenSubject)
     if role is None or request.auth is None or (role.type == GCE and subject.instance is None):
-        raise BadRequest(f'role "{stored["role"]}" no longer exists')
+        raise BadRequest(f'role "{login_data["role"]}" no longer exists')
     require_same_policies(request.auth, role.token)
     if role.type != GCE and subject.instance is not None and not role.allow_gce_inference:
         raise BadRequest("the role no longer allows GCE inference")

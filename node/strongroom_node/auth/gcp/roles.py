@@ -38,7 +38,7 @@ _DEPRECATED_NAMES: Final = {
     "bound_region": "bound_regions",
     "bound_instance_group": "bound_instance_groups",
 }
-_FIELDS_OF_TYPE: Final = {
+_FIELDS_BY_ROLE_TYPE: Final = {
     IAM: ("max_jwt_exp", "allow_gce_inference"),
     GCE: ("bound_zones", "bound_regions", "bound_instance_groups", "bound_labels"),
 }
@@ -88,10 +88,10 @@ def _update_role(before: Role | None, request: Request) -> Role:
     role = before or Role(type=request.get("type", ""), role_id=str(uuid.uuid4()))
     if request.get("type", role.type) != role.type:
         raise BadRequest("role type cannot be changed for an existing role")
-    if role.type not in _FIELDS_OF_TYPE:
+    if role.type not in _FIELDS_BY_ROLE_TYPE:
         raise BadRequest(f"role type '{role.type[:64]}' is invalid" if role.type else "role type cannot be empty")
     bindings = _read_bindings(request)
-    other_fields = _FIELDS_OF_TYPE[GCE if role.type == IAM else IAM]
+    other_fields = _FIELDS_BY_ROLE_TYPE[GCE if role.type == IAM else IAM]
     if invalid := [name for name in other_fields if bindings.get(name) or (name not in bindings and request.has(name))]:
         raise BadRequest(f"invalid args found for role of type {role.type}: {','.join(invalid)}")
     role = apply_request_fields(role, request, token=parse_token_params(request, role.token), **bindings)
@@ -159,7 +159,7 @@ async def _write_role(decide: Decide[Role], engine: GCPAuthEngine, request: Requ
 def _describe_role(role: Role) -> dict[str, Any]:
     """Return a role as Vault does: without empty bindings, and without the fields of the other type."""
     names = ("type", "role_id", "add_group_aliases", "bound_service_accounts", "bound_projects")
-    fields = {name: getattr(role, name) for name in (*names, *_FIELDS_OF_TYPE[role.type])}
+    fields = {name: getattr(role, name) for name in (*names, *_FIELDS_BY_ROLE_TYPE[role.type])}
     return {name: value for name, value in fields.items() if value or value is False} | role.token.describe()
 
 

@@ -56,7 +56,7 @@ def check_claims(claims: Claims, role_name: str, now: float) -> str:
         raise build_validation_error(f'the audience (aud) claim must end in "{suffix}"')
     if not read_time_claim(claims, "exp"):
         raise build_validation_error("the expiration time (exp) claim is missing")
-    # Self-signed tokens usually have no start. Without this one, they would count as valid only shortly before `exp`.
+    # Self-signed tokens usually lack `nbf`. Without this default, they would be valid only shortly before `exp`.
     check_registered_claims({"nbf": now, **claims}, ExpectedClaims(audiences=audiences), now)
     subject = claims.get("sub")
     if not isinstance(subject, str) or not (EMAIL.fullmatch(subject) or _UNIQUE_ID.fullmatch(subject)):
@@ -70,9 +70,9 @@ def check_token_kind(claims: Claims, subject: TokenSubject, role: Role, now: flo
         raise BadRequest("expected JWT to have claims with GCE metadata: request the identity token with format=full")
     if role.type != GCE and subject.instance is not None and not role.allow_gce_inference:
         raise BadRequest("got a GCE token, but the role does not allow GCE inference")
-    seconds = role.max_jwt_exp if subject.instance is None else JWT_TTL_SECONDS_MAX
-    if read_time_claim(claims, "exp") > now + seconds + SKEW_SECONDS:
-        raise BadRequest(f"role requires that service account JWTs expire within {seconds:.0f} seconds")
+    max_ttl_seconds = role.max_jwt_exp if subject.instance is None else JWT_TTL_SECONDS_MAX
+    if read_time_claim(claims, "exp") > now + max_ttl_seconds + SKEW_SECONDS:
+        raise BadRequest(f"role requires that service account JWTs expire within {max_ttl_seconds:.0f} seconds")
 
 
 def _read_google_claims(claims: Claims) -> TokenSubject:
@@ -88,9 +88,9 @@ def _read_google_claims(claims: Claims) -> TokenSubject:
     return TokenSubject(claims["sub"], str(claims.get("email", "")), instance)
 
 
-async def verify_token(engine: GCPAuthEngine, text: str, role_name: str, role: Role) -> TokenSubject:
+async def verify_token(engine: GCPAuthEngine, jwt: str, role_name: str, role: Role) -> TokenSubject:
     """Verify a token for a role, and return the caller that it names. Raises BadRequest."""
-    token, now = SignedToken(text), engine.system.now()
+    token, now = SignedToken(jwt), engine.system.now()
     claims = token.read_unverified_claims()
     account = check_claims(claims, role_name, now)  # first, so that a useless token causes no call to GCP
     if role.type == GCE or claims.get("iss") in _GOOGLE_ISSUERS:

@@ -68,18 +68,18 @@ async def fetch_organization_id(base_url: str, name: str) -> int:
     return (await _fetch_page(base_url, f"orgs/{name}", "", Organization))[0].id
 
 
-async def _fetch_all_pages(base_url: str, path: str, token: str, kind: type[list[T]]) -> list[T]:
+async def _fetch_all_pages(base_url: str, path: str, token: str, response_type: type[list[T]]) -> list[T]:
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
     all_items: list[T] = []
     for page in range(1, PAGES_MAX + 1):
-        items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, kind)
+        items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, response_type)
         all_items += items
         if not has_more:
             return all_items
     raise UpstreamFailed("GitHub's response has too many pages")
 
 
-async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, bool]:
+async def _fetch_page(base_url: str, path: str, token: str, response_type: type[T]) -> tuple[T, bool]:
     """Return one decoded response, and whether there is a next page."""
     headers = {
         "Accept": "application/vnd.github+json",
@@ -94,7 +94,7 @@ async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tu
         raise UpstreamFailed(f"GitHub is unreachable: {error}") from error
     _check_status(response)
     try:
-        return msgspec.json.decode(response.body, type=kind), 'rel="next"' in response.headers.get("link", "")
+        return msgspec.json.decode(response.body, type=response_type), 'rel="next"' in response.headers.get("link", "")
     except (msgspec.DecodeError, RecursionError):
         raise UpstreamFailed("GitHub returned an unexpected response") from None
 

@@ -13,7 +13,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
-NO_ID: Final = (
+MISSING_ID_WARNING: Final = (
     "organization_id is not set and could not be looked up ({reason}): the first login will set it. "
     "It is recommended to set the organization_id."
 )
@@ -36,13 +36,16 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     base_url = before.base_url
     if request.has("base_url"):
         base_url = normalize_base_url(request.fields["base_url"])
-    is_same = (organization.lower(), base_url) == (before.organization.lower(), before.base_url)
-    organization_id, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
+    is_same_organization = (organization.lower(), base_url) == (before.organization.lower(), before.base_url)
+    organization_id, warning = (
+        request.fields.get("organization_id", before.organization_id if is_same_organization else 0),
+        "",
+    )
     if not organization_id:
         try:
             organization_id = await fetch_organization_id(base_url, organization)
         except RequestError as error:
-            warning = NO_ID.format(reason="; ".join(error.messages))
+            warning = MISSING_ID_WARNING.format(reason="; ".join(error.messages))
 
     def build_config(before: Config | None, request: Request) -> Config:
         token = parse_token_params(request, None if before is None else before.token)

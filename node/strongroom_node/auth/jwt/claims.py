@@ -91,7 +91,9 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
             matches = any(isinstance(value, str) and matches_any(value, bound_values) for value in claim_values)
         else:
             matches = any(
-                _is_same(bound_value, claim_value) for bound_value in bound_values for claim_value in claim_values
+                _is_strictly_equal(bound_value, claim_value)
+                for bound_value in bound_values
+                for claim_value in claim_values
             )
         if not matches:
             raise BadRequest(
@@ -103,7 +105,7 @@ def _wrap_in_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _is_same(first: Any, second: Any) -> bool:
+def _is_strictly_equal(first: Any, second: Any) -> bool:
     """Compare two values without treating True as equal to 1."""
     return isinstance(first, bool) == isinstance(second, bool) and bool(first == second)
 
@@ -138,7 +140,7 @@ def build_login(claims: Claims, name: str, role: Role, provider: str = "") -> Lo
     )
 
 
-_SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
+_GROUP_SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
 """Providers that return groups as a single string, and the separator that each uses."""
 
 
@@ -146,8 +148,8 @@ def _read_groups(claims: Claims, name: str, provider: str) -> list[str]:
     claim = find_claim(claims, name)
     if claim is None:
         raise BadRequest(f'failed to fetch groups: "{name}" claim not found in token')
-    if isinstance(claim, str) and provider in _SEPARATORS:
-        claim = claim.split(_SEPARATORS[provider])
+    if isinstance(claim, str) and provider in _GROUP_SEPARATORS:
+        claim = claim.split(_GROUP_SEPARATORS[provider])
     group_names = _wrap_in_list(claim)
     for value in group_names:
         if not isinstance(value, str):

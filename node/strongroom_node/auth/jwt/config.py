@@ -19,7 +19,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebFailed
 from strongroom_storage.crypto.entropy import random_bytes
 
-SOURCES: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
+KEY_SOURCE_FIELDS: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
 PUBLIC_KEYS_MAX: Final = 100
 JWKS_PAIRS_MAX: Final = 64
 """A token with an unknown key is tried against every key set."""
@@ -71,7 +71,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
 
 
 def validate_config(config: Config) -> None:
-    """Raise BadRequest for the faults of a configuration that are evident without calling the provider."""
+    """Raise BadRequest for configuration errors that can be detected without calling the provider."""
     _check_key_source(config)
     _check_client(config)
     if config.provider not in _PROVIDERS:
@@ -96,7 +96,7 @@ async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]
 
 
 def _check_key_source(config: Config) -> None:
-    if sum(bool(getattr(config, name)) for name in SOURCES) != 1:
+    if sum(bool(getattr(config, name)) for name in KEY_SOURCE_FIELDS) != 1:
         raise BadRequest(
             "exactly one of 'jwt_validation_pubkeys', 'jwks_url', 'jwks_pairs' or 'oidc_discovery_url' must be set"
         )

@@ -28,13 +28,13 @@ class TokenIssuer:
     """The token issuer of one configuration: static public keys, or key sets fetched from a provider."""
 
     def __init__(self, engine: "JWTEngine", config: Config) -> None:
-        """Send no request yet."""
+        """Load the static keys. Provider metadata and key sets are fetched on first use."""
         now = engine.system.now
         self.config = config
         self.provider = ProviderClient(config)
         self.metadata: ProviderCache[DiscoveryDocument] = ProviderCache(self.provider.fetch_discovery_document, now)
-        self.exchanges = asyncio.Semaphore(EXCHANGES_MAX)
-        self._static_keys = tuple(load_pem_key(text) for text in config.jwt_validation_pubkeys)
+        self.exchange_semaphore = asyncio.Semaphore(EXCHANGES_MAX)
+        self._static_keys = tuple(load_pem_key(encoded) for encoded in config.jwt_validation_pubkeys)
         self._key_sets: list[KeySet] = [
             ProviderCache((self.provider if source is config else ProviderClient(source)).fetch_keys, now)
             for source in config.split_by_key_set()
@@ -43,10 +43,10 @@ class TokenIssuer:
         self._entra = EntraDirectory(settings, self.provider.tls) if isinstance(settings, EntraSettings) else None
         self._google = GoogleDirectory(settings, engine.system) if isinstance(settings, GoogleSettings) else None
 
-    async def verify_token(self, text: str, default: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
+    async def verify_token(self, encoded: str, default_algorithms: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
         """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed."""
-        token = SignedToken(text)
-        algorithms = self.config.jwt_supported_algs or default
+        token = SignedToken(encoded)
+        algorithms = self.config.jwt_supported_algs or default_algorithms
         if (claims := await verify_with_keys(token, self._static_keys, algorithms)) is not None:
             return claims
         return await verify_with_key_sets(token, self._key_sets, algorithms)

@@ -20,10 +20,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import WebFailed
 
-FAILED: Final = "Vault login failed."
-UNVERIFIED: Final = "Token verification failed."
+LOGIN_FAILED_PREFIX: Final = "Vault login failed."
+VERIFICATION_FAILED_PREFIX: Final = "Token verification failed."
 """Vault's browser pages match these strings."""
-EXPIRED: Final = f"{FAILED} Expired or missing OAuth state."
+STATE_EXPIRED_MESSAGE: Final = f"{LOGIN_FAILED_PREFIX} Expired or missing OAuth state."
 
 ERROR_CHARACTERS_MAX: Final = 40
 """The longest OAuth error code that is shown. Those of the specifications are shorter."""
@@ -42,12 +42,12 @@ def load_state_and_role(engine: JWTEngine, request: Request, modes: Collection[s
     """Return the state and role of the login that a request continues in one of these modes. Raises BadRequest."""
     pending_login = find_state(engine, request)
     if pending_login is None or engine.view.get(pending_login.storage_key) == b"":
-        raise BadRequest(EXPIRED)
+        raise BadRequest(STATE_EXPIRED_MESSAGE)
     role = engine.get_role(pending_login.role)
     if role is None or role.role_type != "oidc":
-        raise BadRequest(f"{FAILED} Role could not be found")
+        raise BadRequest(f"{LOGIN_FAILED_PREFIX} Role could not be found")
     if pending_login.callback_mode not in modes or pending_login.callback_mode != role.callback_mode:
-        raise BadRequest(f"{FAILED} The request does not match the role's callback_mode.")
+        raise BadRequest(f"{LOGIN_FAILED_PREFIX} The request does not match the role's callback_mode.")
     return pending_login, role
 
 
@@ -70,17 +70,17 @@ async def redeem_code(
     """Return the login for an authorization code, or else for an ID token that was posted. Raises BadRequest."""
     if not code:
         if not posted_token:
-            raise BadRequest(f"{FAILED} No code or id_token received.")
+            raise BadRequest(f"{LOGIN_FAILED_PREFIX} No code or id_token received.")
         posted_claims = await verify_id_token(engine, issuer, pending_login, role, posted_token)
         return await build_login(engine, issuer, pending_login, role, posted_claims, "")
     metadata = await issuer.metadata.get()
-    async with issuer.exchanges:
+    async with issuer.exchange_semaphore:
         try:
             tokens = await issuer.provider.exchange_code(
                 metadata, code, pending_login.redirect_uri, derive_pkce_verifier(issuer, pending_login)
             )
         except WebFailed as error:
-            raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
+            raise BadRequest(f"{LOGIN_FAILED_PREFIX} Error exchanging oidc code: {error}") from error
         id_claims, access_token = await read_claims(engine, issuer, pending_login, role, tokens)
     return await build_login(engine, issuer, pending_login, role, id_claims, access_token)
 
@@ -97,10 +97,10 @@ async def build_login(
 
 
 async def complete_login(engine: JWTEngine, pending_login: OAuthState, login: Login) -> Response:
-    """Spend the state, and return the response that issues the token. Raises BadRequest if it is already spent."""
+    """Consume the OAuth state and return the login response. Raise BadRequest if the state was already used."""
     with engine.view.transaction() as tx:
         if not state.mark_completed(tx, pending_login):
-            raise BadRequest(EXPIRED)
+            raise BadRequest(STATE_EXPIRED_MESSAGE)
     await tx.commit()
     return Response(login=login)
 
@@ -131,19 +131,19 @@ async def verify_id_token(
 ) -> dict[str, Any]:
     """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
     if not token:
-        raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
+        raise BadRequest(f"{VERIFICATION_FAILED_PREFIX} No id_token found in response.")
     id_claims = await issuer.verify_token(token, ("RS256",))
     client_id, now = issuer.config.oidc_client_id, engine.system.now()
     metadata = await issuer.metadata.get()
     claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client_id,)), role, now)
     if role.bound_audiences and not set(role.bound_audiences) & set(read_audiences(id_claims)):
-        raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
+        raise BadRequest(f"{VERIFICATION_FAILED_PREFIX} The audience does not match any of the role's bound audiences.")
     if id_claims.get("azp", client_id) != client_id:
-        raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
+        raise BadRequest(f"{VERIFICATION_FAILED_PREFIX} The token was issued to another client.")
     nonce, expected_nonce = str(id_claims.pop("nonce", "")), derive_nonce(issuer, pending_login)
     # The device flow has no nonce. Its token comes straight from the provider, for this login's device code.
     if pending_login.callback_mode != DEVICE and not hmac.compare_digest(nonce.encode(), expected_nonce.encode()):
-        raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
+        raise BadRequest(f"{VERIFICATION_FAILED_PREFIX} Invalid ID token nonce.")
     claims.check_auth_age(id_claims, role, now)
     return id_claims
 

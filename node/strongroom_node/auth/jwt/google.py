@@ -27,9 +27,9 @@ DIRECTORY_URL: Final = "https://admin.googleapis.com/admin/directory/v1"
 _SCOPES: Final = tuple(f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user"))
 
 LOOKUP_TIMEOUT_SECONDS: Final = 50.0
-"""For all requests of one login. Vault's CLI waits 60 s."""
+"""Total timeout for the directory requests of one login. Vault's CLI waits 60 s."""
 GROUP_REQUESTS_MAX: Final = 1000
-"""For one login: one request for each group that is searched for parents. Google's default quota is 2,400 a minute."""
+"""Limit per login; finding each group's parents takes one request. Google's default quota is 2,400 a minute."""
 
 T = TypeVar("T")
 
@@ -114,7 +114,7 @@ class GoogleDirectory:
     """Calls the Directory API as a service account, whose access token is cached."""
 
     def __init__(self, settings: GoogleSettings, system: SystemView) -> None:
-        """Send no request yet."""
+        """Store the settings. The access token is fetched on first use."""
         self._settings = settings
         self._system = system
         self._access_token: ProviderCache[str] = ProviderCache(self._fetch_access_token, system.now)
@@ -152,10 +152,10 @@ class GoogleDirectory:
                 return list(groups)
         raise WebFailed(f"the groups need more than {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth")
 
-    async def _get(self, path: str, kind: type[T], **query: str) -> T:
+    async def _get(self, path: str, response_type: type[T], **query: str) -> T:
         url = f"{DIRECTORY_URL}/{path}?{urlencode({name: value for name, value in query.items() if value})}"
         return await request_json(
-            "GET", url, kind, headers={"Authorization": f"Bearer {await self._access_token.get()}"}
+            "GET", url, response_type, headers={"Authorization": f"Bearer {await self._access_token.get()}"}
         )
 
     async def _fetch_access_token(self) -> str:

@@ -11,7 +11,7 @@ import msgspec
 
 from strongroom_node.auth.jwt import exchange, pages, state
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
-from strongroom_node.auth.jwt.exchange import EXPIRED, FAILED
+from strongroom_node.auth.jwt.exchange import LOGIN_FAILED_PREFIX, STATE_EXPIRED_MESSAGE
 from strongroom_node.auth.jwt.record import DEVICE, DIRECT, ROLES, Role
 from strongroom_node.auth.jwt.state import OAuthState
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
@@ -29,7 +29,7 @@ SLOW_DOWN: Final = "slow_down"
 
 
 class ConfirmedLogin(msgspec.Struct, frozen=True):
-    """A direct login that waits for its client's next poll. `role_index` is that of the role's last change."""
+    """A direct login that waits for its client's next poll. `role_index` is the role's log index at confirmation."""
 
     login: Login
     role_index: int
@@ -49,7 +49,7 @@ async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, rol
     if not metadata.device_authorization_endpoint:
         raise BadRequest("the provider does not support the device flow: it has no device_authorization_endpoint")
     try:
-        async with issuer.exchanges:
+        async with issuer.exchange_semaphore:
             device = await issuer.provider.authorize_device(metadata, role.scope)
     except WebFailed as error:
         raise UpstreamFailed(f"error authorizing device: {error}") from error
@@ -59,7 +59,7 @@ async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, rol
 
 
 async def handle_direct_callback(engine: JWTEngine, request: Request) -> Response:
-    """Handle the browser's arrival from the provider, and respond with a page."""
+    """Handle the provider's redirect of the browser, and respond with a page."""
     try:
         return await _confirm_direct_login(engine, request)
     except BadRequest as error:
@@ -72,7 +72,7 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
     if error := request.get("error", ""):
         # Anyone can put any text here, and the page would show it under the server's name.
         is_code = error.isascii() and error.isidentifier() and len(error) <= exchange.ERROR_CHARACTERS_MAX
-        raise BadRequest(f"{FAILED} The provider reported {error if is_code else 'an error'}.")
+        raise BadRequest(f"{LOGIN_FAILED_PREFIX} The provider reported {error if is_code else 'an error'}.")
     is_post = request.operation is Operation.UPDATE
     code, id_token = request.get("code", ""), request.get("id_token", "") if is_post else ""
     confirmation = _derive_confirmation(issuer, pending_login, code, id_token)
@@ -86,7 +86,7 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
     with engine.view.transaction() as tx:
         # A second user who opens the same link must not replace the first.
         if tx.get(pending_login.storage_key) is not None or tx.get(pending_login.result_key) is not None:
-            raise BadRequest(EXPIRED)
+            raise BadRequest(STATE_EXPIRED_MESSAGE)
         tx.put(pending_login.result_key, msgspec.msgpack.encode(confirmed))
     await tx.commit()
     return pages.build_message_page(200, "Return to your terminal to finish the login.")
@@ -103,7 +103,7 @@ def _derive_confirmation(issuer: TokenIssuer, pending_login: OAuthState, code: s
 
 
 async def poll(engine: JWTEngine, request: Request) -> Response | None:
-    """Complete a direct or device login, once. Raises BadRequest with `authorization_pending` until the user has."""
+    """Complete a direct or device login, once. Raise BadRequest (`authorization_pending`) until the user confirms."""
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT, DEVICE))
     exchange.require_client(issuer, pending_login, role, request)
@@ -126,7 +126,7 @@ def _load_confirmed_login(engine: JWTEngine, pending_login: OAuthState) -> Login
 async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role) -> Login:
     metadata = await issuer.metadata.get()
     device_code = state.read_device_code(issuer.config.state_key, pending_login)
-    async with issuer.exchanges:
+    async with issuer.exchange_semaphore:
         try:
             tokens = await issuer.provider.poll_device(metadata, device_code)
         except WebFailed as error:

@@ -17,7 +17,7 @@ from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 WELL_KNOWN: Final = "/.well-known/openid-configuration"
 
 DEVICE_CODE_BYTES_MAX: Final = 4096
-"""It must fit in an OAuth state. The longest known, Entra ID's, have about 1,000."""
+"""A device code must fit in an OAuth state. The longest known codes, Entra ID's, have about 1,000 bytes."""
 
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
 
@@ -47,7 +47,7 @@ class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def url(self) -> str:
-        """Return the address that the user opens, preferably one that contains the user code."""
+        """Return the URL that the user opens, preferably one that contains the user code."""
         complete_url = self.verification_uri_complete or self.verification_url_complete
         return complete_url or self.verification_uri or self.verification_url
 
@@ -64,7 +64,7 @@ class ProviderClient:
     """
 
     def __init__(self, config: Config) -> None:
-        """Send no request yet."""
+        """Prepare the discovery URL and the TLS context, without sending a request."""
         self._config = config
         self._discovery_url = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
         ca_pem = config.oidc_discovery_ca_pem if self._discovery_url else config.jwks_ca_pem
@@ -108,14 +108,14 @@ class ProviderClient:
         return document if isinstance(document, dict) else {}
 
     async def authorize_device(self, metadata: DiscoveryDocument, scope: str) -> DeviceAuthorization:
-        """Request a device code, and the code and address for the user (RFC 8628, section 3.1)."""
+        """Request a device code, and the user code and verification URL (RFC 8628, section 3.1)."""
         headers, body = self._encode_form(metadata, {"client_id": self._config.oidc_client_id, "scope": scope})
         document = await self._fetch_json("POST", metadata.device_authorization_endpoint, headers, body)
         try:
             device = msgspec.convert(document, DeviceAuthorization, strict=False)
         except msgspec.ValidationError:
             raise WebFailed("the response is not a device authorization") from None
-        # Clients print both to a terminal, and open the address.
+        # Clients print the URL and the user code to a terminal, and open the URL.
         is_safe = device.url.startswith(("https://", "http://")) and (device.url + device.user_code).isprintable()
         if not is_safe or len(device.device_code.encode()) > DEVICE_CODE_BYTES_MAX:
             raise WebFailed("the device authorization has an invalid address or code")

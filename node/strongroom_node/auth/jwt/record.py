@@ -41,7 +41,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __repr__(self) -> str:
         """Omit keys and secrets."""
-        return f"<Config {self.oidc_discovery_url or self.jwks_url or 'of several keys'}>"
+        return f"<Config {self.oidc_discovery_url or self.jwks_url or 'with multiple keys'}>"
 
     def split_by_key_set(self) -> "list[Config]":
         """Return one configuration for each key set that is fetched."""

@@ -14,15 +14,15 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
-VERBOSE: Final = (
+VERBOSE_LOGGING_WARNING: Final = (
     "verbose_oidc_logging has been enabled for this role. This is not recommended in production since sensitive "
     "information may be present in OIDC responses."
 )
 
-_FORMAT: Final = 4
+_CALLBACK_MODE_FORMAT: Final = 4
 """An older node ignores `callback_mode`, and drops it when it updates the role."""
 
-_LEEWAY: Final = "Seconds for which a token is valid {}; 0 for 150, negative for none."
+_LEEWAY_HELP: Final = "Seconds for which a token is valid {}; 0 for 150, negative for none."
 _FIELDS: Final[dict[str, Field]] = {
     "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port.", common=True),
     "bound_audiences": StringList("Allowed values of the aud claim; at least one must match.", common=True),
@@ -37,10 +37,10 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "claim_mappings": KeyValue("Map from claims to the metadata keys that they are copied to."),
     "clock_skew_leeway": SignedDuration("Allowed clock skew; 0 for 60 seconds, negative for none."),
-    "expiration_leeway": SignedDuration(_LEEWAY.format("after its start if it has no exp claim")),
+    "expiration_leeway": SignedDuration(_LEEWAY_HELP.format("after its start if it has no exp claim")),
     "groups_claim": Text("The claim with the names of the user's groups."),
     "max_age": Duration("Maximum time since the user authenticated with the provider; 0 for no limit."),
-    "not_before_leeway": SignedDuration(_LEEWAY.format("before its expiry if it has no start time")),
+    "not_before_leeway": SignedDuration(_LEEWAY_HELP.format("before its expiry if it has no start time")),
     "oidc_disable_confirmation": Bool("Skip the confirmation page of the direct mode. Reset if a write omits it."),
     "oidc_scopes": StringList("Scopes to request in addition to openid."),
     "poll_interval": Int("Seconds between the polls of a direct or device login; 0 for the provider's, or 5."),
@@ -65,13 +65,13 @@ def _describe_role(role: Role) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
-    if request.get("callback_mode") in {DIRECT, DEVICE} and not engine.view.is_format_readable(_FORMAT):
+    if request.get("callback_mode") in {DIRECT, DEVICE} and not engine.view.is_format_readable(_CALLBACK_MODE_FORMAT):
         raise BadRequest(
-            f"this callback_mode needs storage format {_FORMAT}, which not all nodes of this cluster support yet:"
-            " upgrade them first"
+            f"this callback_mode needs storage format {_CALLBACK_MODE_FORMAT}, which not all nodes of this cluster"
+            " support yet: upgrade them first"
         )
     role = await ROLES.change(engine, request, update_role)
-    return Response(warnings=[VERBOSE]) if role.verbose_oidc_logging else None
+    return Response(warnings=[VERBOSE_LOGGING_WARNING]) if role.verbose_oidc_logging else None
 
 
 def update_role(before: Role | None, request: Request) -> Role:
@@ -114,8 +114,8 @@ def _check_claims(role: Role) -> None:
         raise BadRequest("invalid 'bound_claims_type': must be string or glob")
     for name, bound in role.bound_claims.items():
         values = bound if isinstance(bound, list) else [bound]
-        kinds = str if role.bound_claims_type == "glob" else str | int | float
-        if not all(isinstance(value, kinds) for value in values):
+        allowed_types = str if role.bound_claims_type == "glob" else str | int | float
+        if not all(isinstance(value, allowed_types) for value in values):
             raise BadRequest(f'bound claim "{name}" is not a string or a list of strings')
     targets = list(role.claim_mappings.values())
     if "role" in targets:

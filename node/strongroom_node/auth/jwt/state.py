@@ -26,7 +26,7 @@ STATES: Final = "state/"
 
 With the suffix `.result`, a direct login that waits for its client.
 """
-CHARACTERS_MAX: Final = 8192
+STATE_CHARACTERS_MAX: Final = 8192
 PAGE_SIZE: Final = 256
 
 _ID_BYTES: Final = 16
@@ -94,7 +94,7 @@ def encode_state(key: bytes, state: OAuthState) -> str:
 
 def decode_state(key: bytes, text: str, now: float) -> OAuthState | None:
     """Decode a state parameter. Return None unless it is authentic and unexpired."""
-    if len(text) > CHARACTERS_MAX:
+    if len(text) > STATE_CHARACTERS_MAX:
         return None
     try:
         raw = decode_base64url(text)

@@ -55,10 +55,10 @@ class _Claims(msgspec.Struct, frozen=True):
     nbf: float | None = None
     iat: float | None = None
     projected: _ProjectedClaims | None = msgspec.field(name="kubernetes.io", default=None)
-    old_namespace: str = msgspec.field(name=f"{_LEGACY_PREFIX}/namespace", default="")
-    old_name: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.name", default="")
-    old_uid: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.uid", default="")
-    old_secret: str = msgspec.field(name=f"{_LEGACY_PREFIX}/secret.name", default="")
+    legacy_namespace: str = msgspec.field(name=f"{_LEGACY_PREFIX}/namespace", default="")
+    legacy_name: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.name", default="")
+    legacy_uid: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.uid", default="")
+    legacy_secret_name: str = msgspec.field(name=f"{_LEGACY_PREFIX}/secret.name", default="")
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,9 @@ def _read_claims(token: str) -> _Claims:
 
 def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAccount:
     """Return the account if its names are valid in Kubernetes. They are used in aliases and URLs."""
-    account = ServiceAccount(claims.old_namespace, claims.old_name, claims.old_uid, claims.old_secret, audiences)
+    account = ServiceAccount(
+        claims.legacy_namespace, claims.legacy_name, claims.legacy_uid, claims.legacy_secret_name, audiences
+    )
     if claims.projected is not None:
         account_ref = claims.projected.serviceaccount
         account = ServiceAccount(claims.projected.namespace, account_ref.name, account_ref.uid, audiences=audiences)

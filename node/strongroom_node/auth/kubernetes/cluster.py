@@ -13,7 +13,7 @@ from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_clien
 from strongroom_node.sdk.namespace import Namespace
 
 T = TypeVar("T")
-_CALLER: Final = "the token that logs in"
+_CALLER_TOKEN_SOURCE: Final = "the token that logs in"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 
@@ -26,7 +26,7 @@ def connect(config: Config, caller_token: str, namespace: Namespace) -> Kubernet
     client = create_client(
         config.host, config.ca_cert, config.reviewer, setting="token_reviewer_jwt", may_use_pod=may_use_pod
     )
-    return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER)
+    return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER_TOKEN_SOURCE)
 
 
 async def _call(cluster: KubernetesClient, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
@@ -35,7 +35,7 @@ async def _call(cluster: KubernetesClient, method: str, path: str, permission: s
     Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
     """
     response = await _send(cluster, method, path, body)
-    is_caller = cluster.bearer_source == _CALLER
+    is_caller = cluster.bearer_source == _CALLER_TOKEN_SOURCE
     if response.status == 401:
         raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejects {cluster.bearer_source}")
     if response.status == 403:
@@ -131,8 +131,8 @@ async def service_account_exists(cluster: KubernetesClient, namespace: str, name
     return _decode_response(response.body, _Resource).metadata.uid == uid
 
 
-def _decode_response(body: bytes, kind: type[T]) -> T:
+def _decode_response(body: bytes, response_type: type[T]) -> T:
     try:
-        return msgspec.json.decode(body, type=kind)
+        return msgspec.json.decode(body, type=response_type)
     except (msgspec.DecodeError, RecursionError):
         raise UpstreamFailed("the Kubernetes API returned an unexpected response") from None

@@ -8,8 +8,8 @@ from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
-UID: Final = "serviceaccount_uid"
-NAME: Final = "serviceaccount_name"
+ALIAS_SOURCE_UID: Final = "serviceaccount_uid"
+ALIAS_SOURCE_NAME: Final = "serviceaccount_name"
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -27,7 +27,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __repr__(self) -> str:
         """Omit the token reviewer JWT."""
-        return f"<Config of {self.host}>"
+        return f"<Config {self.host}>"
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -37,7 +37,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     namespaces: tuple[str, ...] = ()
     namespace_selector: str = ""
     audience: str = ""
-    alias_source: str = UID
+    alias_source: str = ALIAS_SOURCE_UID
     token: TokenParams = TokenParams()
 
 

@@ -14,7 +14,7 @@ from strongroom_node.auth.kubernetes.cluster import (
     review_token,
     service_account_exists,
 )
-from strongroom_node.auth.kubernetes.engine import CONFIG, NAME, ROLES, KubernetesEngine, Role
+from strongroom_node.auth.kubernetes.engine import ALIAS_SOURCE_NAME, CONFIG, ROLES, KubernetesEngine, Role
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.kubernetes.client import KubernetesClient
@@ -27,7 +27,7 @@ from strongroom_node.sdk.response import Response
 
 RENEWAL_CHECK_TIMEOUT_SECONDS: Final = 3.0
 """A renewal succeeds without the API server, so it does not wait long for one that is unreachable."""
-_TOKEN = "jwt"
+_JWT_KEY = "jwt"
 _log = structlog.get_logger("kubernetes")
 
 
@@ -81,21 +81,21 @@ def _build_login(role_name: str, role: Role, account: ServiceAccount, token: str
     if reserved := sorted(metadata.keys() & annotations.keys()):  # policy templates trust these keys
         raise BadRequest(f"the service account's annotations set reserved alias metadata: {', '.join(reserved)}")
     return Login(
-        alias=f"{account.namespace}/{account.name}" if role.alias_source == NAME else account.uid,
+        alias=f"{account.namespace}/{account.name}" if role.alias_source == ALIAS_SOURCE_NAME else account.uid,
         alias_metadata=annotations | metadata,
         display_name=f"{account.namespace}-{account.name}",
         metadata={**metadata, "role": role_name},
-        internal={"role": role_name, _TOKEN: token},  # a renewal verifies the account with it
+        internal={"role": role_name, _JWT_KEY: token},  # a renewal verifies the account with it
         token=role.token,
         records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),
     )
 
 
 async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
-    """Renew a token with the role's current TTLs, unless its service account is known to be gone.
+    """Renew a token with the role's current TTLs, unless its service account is known to be deleted.
 
     An outage of the API server must not expire the tokens and leases of running pods.
-    Raises BadRequest if the role is gone, PermissionDenied if the account is.
+    Raises BadRequest if the role was deleted, and PermissionDenied if the service account was deleted.
     """
     role = engine.get_role(str(request.secret_data.get("role", "")))
     if role is None or request.auth is None:
@@ -103,7 +103,7 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     config = engine.get_config()
     if config is None:
         raise BadRequest("could not load backend configuration: write it first")
-    token = str(request.secret_data.get(_TOKEN, ""))
+    token = str(request.secret_data.get(_JWT_KEY, ""))
     try:
         async with asyncio.timeout(RENEWAL_CHECK_TIMEOUT_SECONDS):
             await _verify_account(
@@ -118,7 +118,7 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
 async def _verify_account(
     cluster: KubernetesClient, meta: Mapping[str, str], role: Role, token: str, now: float
 ) -> None:
-    """Raise PermissionDenied if the cluster shows that the account of a login is gone."""
+    """Raise PermissionDenied if the cluster shows that the login's service account was deleted."""
     namespace, name, uid = (meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
     exists = await service_account_exists(cluster, namespace, name, uid)
     if exists is False:

@@ -4,14 +4,14 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.kubernetes.engine import NAME, ROLES, UID, Role
+from strongroom_node.auth.kubernetes.engine import ALIAS_SOURCE_NAME, ALIAS_SOURCE_UID, ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
 from strongroom_node.sdk.kubernetes.selector import parse_selector
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
-_FIELDS: Final = {
+_ATTRIBUTES_BY_FIELD: Final = {
     "bound_service_account_names": "names",
     "bound_service_account_namespaces": "namespaces",
     "bound_service_account_namespace_selector": "namespace_selector",
@@ -22,7 +22,7 @@ _FIELDS: Final = {
 
 def _describe_role(role: Role) -> dict[str, Any]:
     """Return a role's bindings and token parameters in API format."""
-    data = {name: getattr(role, attribute) for name, attribute in _FIELDS.items()}
+    data = {name: getattr(role, attribute) for name, attribute in _ATTRIBUTES_BY_FIELD.items()}
     if not role.audience:
         del data["audience"]
     return data | role.token.describe()
@@ -32,7 +32,7 @@ def update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role()
     changes: dict[str, Any] = {}
-    for name, attribute in _FIELDS.items():
+    for name, attribute in _ATTRIBUTES_BY_FIELD.items():
         if request.has(name):
             value = request.fields[name]
             changes[attribute] = tuple(value) if isinstance(value, list) else value
@@ -41,7 +41,7 @@ def update_role(before: Role | None, request: Request) -> Role:
         # A role that has only a selector keeps it, so that its other fields can still be updated.
         changes.setdefault("namespace_selector", "")
     if before is None and not changes.get("alias_source"):
-        changes["alias_source"] = UID
+        changes["alias_source"] = ALIAS_SOURCE_UID
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token), **changes)
     return _validate_role(role)
 
@@ -56,8 +56,8 @@ def _validate_role(role: Role) -> Role:
         )
     if any("*" in bound and len(bound) > 1 for bound in (role.names, role.namespaces)):
         raise BadRequest('can not mix "*" with values')
-    if role.alias_source not in {UID, NAME}:
-        raise BadRequest(f"invalid alias_name_source, must be one of: {UID}, {NAME}")
+    if role.alias_source not in {ALIAS_SOURCE_UID, ALIAS_SOURCE_NAME}:
+        raise BadRequest(f"invalid alias_name_source, must be one of: {ALIAS_SOURCE_UID}, {ALIAS_SOURCE_NAME}")
     if role.namespace_selector:
         try:
             parse_selector(role.namespace_selector)
@@ -79,8 +79,8 @@ PATHS = ROLES.paths(
         ),
         "audience": Text("Audience that tokens must have.", common=True),
         "alias_name_source": Text(
-            f"Source of the alias name: {UID}, or {NAME} for the namespace and name.",
-            default=UID,
+            f"Source of the alias name: {ALIAS_SOURCE_UID}, or {ALIAS_SOURCE_NAME} for the namespace and name.",
+            default=ALIAS_SOURCE_UID,
             options=("serviceaccount_uid", "serviceaccount_name"),
         ),
         **TOKEN_FIELDS,

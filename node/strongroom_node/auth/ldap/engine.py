@@ -41,7 +41,7 @@ class PolicyMapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
 USERS: Final = Records("user/", PolicyMapping, key=encode_key_segment, name_of=unquote)
 GROUPS: Final = Records("group/", PolicyMapping, key=encode_key_segment, name_of=unquote)
-_UNSET: Final = Config()
+_DEFAULT_CONFIG: Final = Config()
 
 
 class LDAPEngine(Engine):
@@ -54,7 +54,7 @@ class LDAPEngine(Engine):
 
     def get_config(self) -> Config:
         """Return the mount's configuration."""
-        return CONFIG.get(self.view) or _UNSET
+        return CONFIG.get(self.view) or _DEFAULT_CONFIG
 
     def get_directory_client(self) -> Directory:
         """Return the directory client for the current settings."""
@@ -82,7 +82,7 @@ class LDAPEngine(Engine):
 
     @property
     def tells_case(self) -> bool:
-        """Return whether user and group names are case-sensitive."""
+        """Return whether user and group names are case-sensitive. The SDK fixes this property's name."""
         return self.get_config().settings.case_sensitive_names
 
     def normalize_name(self, name: str) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, PolicyMapping
-from strongroom_node.auth.ldap.lookup import BIND_FAILED, DirectoryUser, authenticate, is_valid_username
+from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser, authenticate, is_valid_username
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
@@ -16,7 +16,7 @@ from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_PASSWORD: Final = "password"
+_PASSWORD_KEY: Final = "password"
 
 
 async def login(engine: LDAPEngine, request: Request) -> Response | None:
@@ -40,7 +40,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
         groups=groups,
         display_name=username,
         metadata={"username": username},
-        internal={_PASSWORD: password},  # a renewal binds again
+        internal={_PASSWORD_KEY: password},  # a renewal binds again
         token=config.token.with_policies(_collect_policies(mappings)),
         records=(CONFIG.prefix, *mappings),
     )
@@ -57,7 +57,7 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     """Renew a token if the password is still valid and the policies are unchanged. Otherwise raise BadRequest."""
     token = request.auth
     username = "" if token is None else token.meta.get("username", "")
-    password = str(request.secret_data.get(_PASSWORD, ""))
+    password = str(request.secret_data.get(_PASSWORD_KEY, ""))
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     directory_user = await _authenticate(engine, username, password)
@@ -108,10 +108,10 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Dir
             )
         except DirectoryFailed as error:
             raise BadRequest(format_multierror(str(error))) from None
-        except FilterInvalid as error:  # a template function, such as `slice`, may cut through an escape
+        except FilterInvalid as error:  # a template function, such as `slice`, may split an escape sequence
             raise BadRequest(f"ldap operation failed: userfilter is invalid for this username: {error}") from None
     if directory_user is None:
-        raise CredentialsInvalid(BIND_FAILED)
+        raise CredentialsInvalid(BIND_FAILED_MESSAGE)
     return directory_user
 
 

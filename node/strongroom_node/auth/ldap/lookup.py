@@ -20,7 +20,7 @@ from strongroom_node.sdk.names.validation import (
     strip_accents,
 )
 
-BIND_FAILED: Final = "ldap operation failed: failed to bind as user"
+BIND_FAILED_MESSAGE: Final = "ldap operation failed: failed to bind as user"
 TOKEN_GROUPS_MAX: Final = 1015
 """Active Directory's limit on the group memberships of one user."""
 
@@ -31,9 +31,9 @@ _SIZE_LIMIT_EXCEEDED: Final = 4
 """The result code sizeLimitExceeded."""
 
 _ANY_ENTRY: Final = filters.encode("(objectClass=*)")
-_NOT_IN_UPN: Final = frozenset('"/\\[]:;|=,+*?<>@')
+_INVALID_UPN_CHARACTERS: Final = frozenset('"/\\[]:;|=,+*?<>@')
 _RDN: Final = re.compile(r"([A-Za-z0-9.-]+)=((?:[^,+\\]|\\.)*)(?:[,+]\s*|$)", re.DOTALL)
-_ESCAPED: Final = re.compile(rb"\\(?:([0-9A-Fa-f]{2})|(.))", re.DOTALL)
+_ESCAPE_SEQUENCE: Final = re.compile(rb"\\(?:([0-9A-Fa-f]{2})|(.))", re.DOTALL)
 
 _log = structlog.get_logger("ldap")
 
@@ -43,7 +43,7 @@ class DirectoryUser:
     """An authenticated user: a name that is unique in the directory, and the user's groups.
 
     `former_names` are alias names that the user may have had earlier, which may not have been unique. `spellings` are
-    the equivalents of the typed name, if the directory folds them and did not return the user's own.
+    the case-folded variants of the login name, set if the directory treats them as equal and returned no `userattr`.
     """
 
     name: str
@@ -54,7 +54,7 @@ class DirectoryUser:
 
 def is_valid_username(username: str, settings: Settings) -> bool:
     """Return whether a username is safe to look up in the directory."""
-    return is_plain(username) and (not settings.upndomain or _NOT_IN_UPN.isdisjoint(username))
+    return is_plain(username) and (not settings.upndomain or _INVALID_UPN_CHARACTERS.isdisjoint(username))
 
 
 async def authenticate(connection: Connection, config: Config, username: str, password: str) -> DirectoryUser | None:
@@ -75,16 +75,16 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         if error.code in _INVALID_CREDENTIAL_CODES:
             return None
         _log.warning("ldap user bind rejected", code=error.code)
-        raise BadRequest(BIND_FAILED) from None
-    may_be_hidden = bool(settings.upndomain) and settings.userfilter == USER_FILTER
-    if uses_search and user_match is None and not may_be_hidden:
+        raise BadRequest(BIND_FAILED_MESSAGE) from None
+    is_entry_optional = bool(settings.upndomain) and settings.userfilter == USER_FILTER
+    if uses_search and user_match is None and not is_entry_optional:
         return None  # the bind only served to equalize timing
     if _has_bind_account(settings):
         await bind_search_account(connection, config)
     elif user_match is None and settings.username_as_alias and not settings.upndomain:
         user_match = Entry(dn, {})  # needs no search permission
     user_match = user_match or await _find_user(connection, settings, username)
-    if user_match is None and may_be_hidden:
+    if user_match is None and is_entry_optional:
         user_match = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
     if user_match is None or _is_other_spelling_match(username, user_match.texts(settings.userattr)):
         return None
@@ -110,7 +110,7 @@ async def _list_folded_spellings(connection: Connection, settings: Settings, use
 
 
 def _is_other_spelling_match(username: str, names: list[str]) -> bool:
-    """Return whether the directory matched the typed name to a different spelling, such as `strasse` to `straße`.
+    """Return whether the directory matched the login name to a different spelling, such as `strasse` to `straße`.
 
     Each spelling would get its own lockout counter, and possibly its own entity. Source: RFC 4518, section 2.2; RFC
     3454, table B.2.
@@ -131,7 +131,9 @@ def _build_bind_name(settings: Settings, username: str) -> str:
     return f"{settings.userattr}={filters.escape(username)},{settings.userdn}"
 
 
-async def bind_search_account(connection: Connection, config: Config, *, is_pending_first: bool = False) -> str:
+async def bind_search_account(
+    connection: Connection, config: Config, *, try_pending_password_first: bool = False
+) -> str:
     """Bind as the search account, or anonymously if there is none. Return the password that was accepted.
 
     During a rotation, either the old or the new password may be valid. Raises BadRequest if neither is.
@@ -142,7 +144,7 @@ async def bind_search_account(connection: Connection, config: Config, *, is_pend
         return ""
     rejection = None
     passwords = (settings.bindpass, config.next_bindpass)
-    for password in filter(None, reversed(passwords) if is_pending_first else passwords):
+    for password in filter(None, reversed(passwords) if try_pending_password_first else passwords):
         try:
             await connection.bind(settings.binddn, password)
         except DirectoryErrorResult as error:
@@ -150,7 +152,7 @@ async def bind_search_account(connection: Connection, config: Config, *, is_pend
         else:
             return password
     _log.error("ldap bind as binddn rejected", code=None if rejection is None else rejection.code)
-    raise BadRequest(BIND_FAILED)
+    raise BadRequest(BIND_FAILED_MESSAGE)
 
 
 async def _find_user(connection: Connection, settings: Settings, username: str) -> Entry | None:
@@ -232,7 +234,7 @@ async def _resolve_alias_names(
 
 
 def _restore_accents(settings: Settings, names: list[str], username: str) -> str:
-    """Return the typed name with the accents that it has in the directory, so that both map to one entity.
+    """Return the login name with the accents that it has in the directory, so that both map to one entity.
 
     Only the attribute by which the user was found is considered, because a user named José may log in as `jose`.
     """
@@ -295,12 +297,12 @@ def _extract_group_names(entry: Entry, settings: Settings, user_dn: str) -> list
     if values and settings.groupattr.lower() == "cn":
         return values  # a group named `cn=admins` must not be mapped to admins
     return [
-        extract_common_name(value, capitals_only=settings.use_pre111_group_cn_behavior)
+        extract_common_name(value, uppercase_only=settings.use_pre111_group_cn_behavior)
         for value in values or [entry.dn]
     ]
 
 
-def extract_common_name(dn: str, *, capitals_only: bool = False) -> str:
+def extract_common_name(dn: str, *, uppercase_only: bool = False) -> str:
     """Return the first CN of a distinguished name, or the string itself if it is not a DN or has no CN."""
     names: list[str] = []
     offset = 0
@@ -308,10 +310,10 @@ def extract_common_name(dn: str, *, capitals_only: bool = False) -> str:
         match = _RDN.match(dn, offset)
         if match is None:
             return dn
-        if match[1] == "CN" or (not capitals_only and match[1].lower() == "cn"):
+        if match[1] == "CN" or (not uppercase_only and match[1].lower() == "cn"):
             names.append(match[2])
         offset = match.end()
     if not names:
         return dn
-    raw = _ESCAPED.sub(lambda pair: bytes.fromhex(pair[1].decode()) if pair[1] else pair[2], names[0].encode())
+    raw = _ESCAPE_SEQUENCE.sub(lambda pair: bytes.fromhex(pair[1].decode()) if pair[1] else pair[2], names[0].encode())
     return raw.decode("utf-8", "replace")

@@ -50,7 +50,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
 
     async def change(connection: Connection) -> None:
         await connection.bind(account, current_password)
-        await engine.system.require_active()  # else the next active node, which may rotate too, would not know it
+        await engine.system.require_active()  # a new active node may rotate too, and would lack this password
         await change_password(connection, config.schema, dn, new_password)
 
     try:
@@ -76,18 +76,18 @@ async def _bind_and_find_account(connection: Connection, config: Config) -> tupl
     The password of an interrupted rotation is tried first: Active Directory also accepts the previous one for an hour.
     """
     account = config.settings.binddn
-    password = await bind_search_account(connection, config, is_pending_first=True)
+    password = await bind_search_account(connection, config, try_pending_password_first=True)
     dns = None if "=" in account else await find_domain_accounts(connection, account)
     if dns is not None and len(dns) != 1:
         raise BadRequest(f'the domain has no single entry that binds as "{account}"; set binddn to the account\'s DN')
     return password, dns[0] if dns else account
 
 
-async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_bindpass: str) -> None:
+async def _store_passwords(engine: LDAPEngine, expected_bindpass: str, bindpass: str, next_bindpass: str) -> None:
     """Store the current and next password. Raise BadRequest if `bindpass` was reconfigured in the meantime."""
     with engine.view.transaction() as tx:
         config = CONFIG.get(tx) or Config()
-        if config.settings.bindpass != before:
+        if config.settings.bindpass != expected_bindpass:
             raise BadRequest("bindpass was modified concurrently")
         settings = msgspec.structs.replace(config.settings, bindpass=bindpass)
         CONFIG.put(tx, "", config, msgspec.structs.replace(config, settings=settings, next_bindpass=next_bindpass))

@@ -19,7 +19,7 @@ GROUP_PAGES_MAX: Final = 50
 RESPONSE_BYTES_MAX: Final = 8 << 20
 """Okta may return all groups of a user in one page, with about 1 KB for each."""
 
-AUTHENTICATION_FAILED: Final = "okta authentication failed"
+AUTHENTICATION_FAILED_MESSAGE: Final = "okta authentication failed"
 
 _NEXT_LINK: Final = re.compile(r'<([^<>]*)>; rel="next"')
 
@@ -93,11 +93,11 @@ class OktaAPI:
         if response.status in {400, 401, 403}:
             if b"E0000011" in response.body and not path:
                 raise UpstreamFailed("Okta rejected api_token")
-            raise CredentialsInvalid(AUTHENTICATION_FAILED)
+            raise CredentialsInvalid(AUTHENTICATION_FAILED_MESSAGE)
         return _decode(response, AuthnTransaction)
 
     async def list_groups(self, user_id: str) -> list[str]:
-        """Return the names of a user's groups. A link to another host is an error, so the API token stays here."""
+        """Return the names of a user's groups. Reject a page link to another host, which would leak the API token."""
         origin, names = self._config.origin, list[str]()
         url = f"{origin}/api/v1/users/{quote(user_id, safe='')}/groups"
         for _ in range(GROUP_PAGES_MAX):
@@ -129,10 +129,10 @@ class OktaAPI:
         return response
 
 
-def _decode(response: WebResponse, kind: type[T]) -> T:
+def _decode(response: WebResponse, response_type: type[T]) -> T:
     if response.status != 200:
         raise UpstreamFailed(f"Okta returned status {response.status}")
     try:
-        return msgspec.json.decode(response.body, type=kind)
+        return msgspec.json.decode(response.body, type=response_type)
     except (msgspec.DecodeError, RecursionError):
         raise UpstreamFailed("Okta returned an unexpected response") from None

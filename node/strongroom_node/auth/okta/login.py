@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from strongroom_node.auth.okta.api import AUTHENTICATION_FAILED, AuthnTransaction, Factor, OktaAPI
+from strongroom_node.auth.okta.api import AUTHENTICATION_FAILED_MESSAGE, AuthnTransaction, Factor, OktaAPI
 from strongroom_node.auth.okta.engine import (
     CONFIG,
     GROUPS,
@@ -37,10 +37,10 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 LOGINS_IN_FLIGHT_MAX: Final = 128
 PUSH_POLL_INTERVAL_SECONDS: Final = 1.0
 PUSH_POLLS_MAX: Final = 45
-"""With the time for the requests, a login ends before the 60 seconds after which Vault's clients give up."""
+"""Keeps a login, including its requests to Okta, within the 60-second timeout of Vault's clients."""
 
-_AUTHENTICATED: Final = frozenset({"SUCCESS", "PASSWORD_WARN"})
-_NEEDS_FACTOR: Final = frozenset({"MFA_REQUIRED", "MFA_ENROLL", "MFA_ENROLL_ACTIVATE"})
+_AUTHENTICATED_STATES: Final = frozenset({"SUCCESS", "PASSWORD_WARN"})
+_MFA_PENDING_STATES: Final = frozenset({"MFA_REQUIRED", "MFA_ENROLL", "MFA_ENROLL_ACTIVATE"})
 """States that Okta reaches only after a correct password."""
 
 
@@ -52,9 +52,9 @@ async def _log_in(engine: OktaEngine, request: Request) -> Response | None:
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     if not is_plain(username):
-        raise CredentialsInvalid(AUTHENTICATION_FAILED)
+        raise CredentialsInvalid(AUTHENTICATION_FAILED_MESSAGE)
     api = OktaAPI(engine.client, config)
-    with _count_login(engine):
+    with _limit_concurrent_logins(engine):
         transaction = await api.verify_password(username, password)
         status = transaction.status
         if status == "MFA_REQUIRED" and not config.bypass_okta_mfa:
@@ -72,7 +72,7 @@ async def renew(engine: OktaEngine, request: Request) -> Response | None:
     if token is None or not password:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     username = token.meta.get("username", "")
-    with _count_login(engine):
+    with _limit_concurrent_logins(engine):
         transaction = await OktaAPI(engine.client, config).verify_password(username, password)
         _require_authenticated(transaction.status, is_password_sufficient=True)
         login = await _build_login(engine, config, transaction, username, password)
@@ -81,7 +81,7 @@ async def renew(engine: OktaEngine, request: Request) -> Response | None:
 
 
 @contextmanager
-def _count_login(engine: OktaEngine) -> Iterator[None]:
+def _limit_concurrent_logins(engine: OktaEngine) -> Iterator[None]:
     if engine.logins_in_flight >= LOGINS_IN_FLIGHT_MAX:
         raise Unavailable("too many logins are waiting for Okta; retry later")
     engine.logins_in_flight += 1
@@ -92,12 +92,12 @@ def _count_login(engine: OktaEngine) -> Iterator[None]:
 
 
 def _require_authenticated(status: str, *, is_password_sufficient: bool) -> None:
-    """Raise BadRequest for any other state. A locked or expired account gets the same error as a wrong password."""
-    if status in _AUTHENTICATED or (is_password_sufficient and status in _NEEDS_FACTOR):
+    """Raise BadRequest unless Okta authenticated the user. A locked or expired account fails like a wrong password."""
+    if status in _AUTHENTICATED_STATES or (is_password_sufficient and status in _MFA_PENDING_STATES):
         return
     if status.startswith("MFA_ENROLL"):
-        raise BadRequest(f"{AUTHENTICATION_FAILED}: you must complete MFA enrollment to continue")
-    raise CredentialsInvalid(AUTHENTICATION_FAILED)
+        raise BadRequest(f"{AUTHENTICATION_FAILED_MESSAGE}: you must complete MFA enrollment to continue")
+    raise CredentialsInvalid(AUTHENTICATION_FAILED_MESSAGE)
 
 
 async def _verify_second_factor(
@@ -125,9 +125,9 @@ async def _verify_second_factor(
 
 
 def _select_factor(factors: list[Factor], provider: str, *, has_passcode: bool) -> Factor:
-    kind = "token:software:totp" if has_passcode else "push"
+    factor_type = "token:software:totp" if has_passcode else "push"
     for factor in factors:
-        if factor.factor_type == kind and provider.upper() in {"", factor.provider}:
+        if factor.factor_type == factor_type and provider.upper() in {"", factor.provider}:
             return factor
     if has_passcode:
         raise BadRequest("the user has no TOTP factor of this provider in Okta")

@@ -19,7 +19,7 @@ NAME_BYTES_MAX: Final = 253
 PASSWORD_BYTES_MAX: Final = 128
 """The size limits of the RADIUS attributes."""
 
-NAS_IDENTIFIER: Final = "strongroom"
+DEFAULT_NAS_IDENTIFIER: Final = "strongroom"
 """The default NAS-Identifier. A request must identify its sender (RFC 2865, 4.1)."""
 
 _USER_NAME, _USER_PASSWORD, _NAS_PORT, _NAS_IDENTIFIER = 1, 2, 5, 32
@@ -86,5 +86,5 @@ def _build_access_request(config: Config, username: bytes, password: bytes) -> A
     packet[_USER_NAME] = [username]
     packet[_USER_PASSWORD] = [packet.PwCrypt(password)]
     packet[_NAS_PORT] = [config.nas_port.to_bytes(4)]
-    packet[_NAS_IDENTIFIER] = [(config.nas_identifier or NAS_IDENTIFIER).encode()]
+    packet[_NAS_IDENTIFIER] = [(config.nas_identifier or DEFAULT_NAS_IDENTIFIER).encode()]
     return packet

@@ -17,7 +17,7 @@ from strongroom_node.sdk.response import Response
 LOGINS_IN_FLIGHT_MAX: Final = 128
 """Maximum number of logins that may wait for the server. Each uses its own socket."""
 
-_PASSWORD: Final = "password"
+_PASSWORD_KEY: Final = "password"
 _log = structlog.get_logger("radius")
 
 
@@ -39,7 +39,7 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
             former_aliases=list_legacy_spellings(username),
             display_name=username,
             metadata={"username": username, "policies": ",".join(policies)},
-            internal={_PASSWORD: password},  # a renewal authenticates with the server again
+            internal={_PASSWORD_KEY: password},  # a renewal authenticates with the server again
             token=config.token.with_policies(policies),
             records=(CONFIG.prefix, *(USERS.prefix + key for key in keys)),
         )
@@ -50,7 +50,7 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
     """Renew a token if the password is still valid and the policies are unchanged. Otherwise raise BadRequest."""
     token = request.auth
     username = "" if token is None else token.meta.get("username", "")
-    password = str(request.secret_data.get(_PASSWORD, ""))
+    password = str(request.secret_data.get(_PASSWORD_KEY, ""))
     if token is None or not username or not password:
         raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     config = await _verify_password(engine, username, password)

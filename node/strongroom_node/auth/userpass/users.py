@@ -19,7 +19,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
-_PASSWORD_MISSING: Final = "must provide either password or password_hash"
+_PASSWORD_MISSING_MESSAGE: Final = "must provide either password or password_hash"
 
 
 async def write(engine: UserpassEngine, request: Request) -> Response | None:
@@ -28,7 +28,7 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
 
     def update_user(user: User | None, request: Request) -> User:
         if user is None and new_hash is None:
-            raise BadRequest(_PASSWORD_MISSING)
+            raise BadRequest(_PASSWORD_MISSING_MESSAGE)
         user = user or User(password_hash=b"")
         return _apply_token_params(msgspec.structs.replace(user, password_hash=new_hash or user.password_hash), request)
 
@@ -40,7 +40,7 @@ async def write_password(engine: UserpassEngine, request: Request) -> Response |
     """Set a user's password."""
     new_hash = await _resolve_password_hash(engine, request)
     if new_hash is None:
-        raise BadRequest(_PASSWORD_MISSING)
+        raise BadRequest(_PASSWORD_MISSING_MESSAGE)
     await USERS.change(
         engine, request, lambda user, _: msgspec.structs.replace(_require_user(user), password_hash=new_hash)
     )

@@ -43,8 +43,8 @@ def update_root(before: RootConfig | None, request: Request) -> RootConfig:
     check_endpoint("sts_endpoint", root.sts_endpoint)
     for endpoint in root.sts_fallback_endpoints:
         check_endpoint("sts_fallback_endpoints", endpoint)
-    for kind in (IAM, STS):
-        render_name(root.username_template, "name", "role", kind, 0.0)
+    for name_type in (IAM, STS):
+        render_name(root.username_template, "name", "role", name_type, 0.0)
     return root
 
 

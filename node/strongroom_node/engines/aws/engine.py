@@ -72,7 +72,7 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __repr__(self) -> str:
         """Omit the secret key."""
-        return f"<Root {self.access_key}>"
+        return f"<RootConfig {self.access_key}>"
 
 
 class AWSLeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -131,7 +131,7 @@ class AWSSecretsEngine(RootKeyEngine):
     async def call_aws(
         self, root: RootConfig, service: str, operation: str, action: str, **parameters: str
     ) -> ET.Element:
-        """Call AWS, with retries and fallback endpoints. `operation` is "make", "remove" or "rotate".
+        """Call AWS, with retries and fallback endpoints. `operation` is the label for the call's metrics.
 
         Raises AWSErrorResponse for errors that the caller can fix, SystemRejected for those that the operator must fix,
         and SystemUnreachable if AWS is unreachable. With keys other than those of `config/root`, which are being
@@ -172,13 +172,14 @@ class AWSSecretsEngine(RootKeyEngine):
         except UpstreamFailed as error:
             raise SystemUnreachable(*error.messages) from None
 
-    def generate_name(self, request: Request, role: str, kind: str) -> str:
+    def generate_name(self, request: Request, role: str, name_type: str) -> str:
         """Generate the name of a user or session for a caller. Raises BadRequest."""
         display_name = "" if request.auth is None else request.auth.display_name
-        name = render_name(self.get_root_config().username_template, display_name, role, kind, self.system.now())
-        if not 0 < len(name) <= NAME_CHARACTERS_MAX[kind]:
+        name = render_name(self.get_root_config().username_template, display_name, role, name_type, self.system.now())
+        if not 0 < len(name) <= NAME_CHARACTERS_MAX[name_type]:
             raise BadRequest(
-                f"username_template generates {name[:80]!r}; AWS accepts 1 to {NAME_CHARACTERS_MAX[kind]} characters"
+                f"username_template generates {name[:80]!r}; "
+                f"AWS accepts 1 to {NAME_CHARACTERS_MAX[name_type]} characters"
             )
         return name
 
@@ -203,9 +204,9 @@ def normalize_name(name: str) -> str:
     return _INVALID_NAME_CHARACTERS.sub("_", name)
 
 
-def render_name(template: str, display_name: str, role: str, kind: str, now: float) -> str:
+def render_name(template: str, display_name: str, role: str, name_type: str, now: float) -> str:
     """Render a username template, or the default one if it is empty. Raises BadRequest."""
-    values = {"DisplayName": normalize_name(display_name), "PolicyName": normalize_name(role), "Type": kind}
+    values = {"DisplayName": normalize_name(display_name), "PolicyName": normalize_name(role), "Type": name_type}
     try:
         return UsernameTemplate(template or USERNAME_TEMPLATE, TEMPLATE_FIELDS).fill(values, now)
     except TemplateInvalid as error:

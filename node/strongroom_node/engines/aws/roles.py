@@ -41,19 +41,22 @@ _USER_PATH: Final = re.compile(r"/([\x21-\x7e]{0,510}/)?")
 
 def build_role(before: Role | None, request: Request) -> Role:
     """Apply a request's fields to a role. Raises BadRequest."""
-    kind = request.fields.get("credential_type") or (before.credential_type if before else "")
-    if not kind:
+    credential_type = request.fields.get("credential_type") or (before.credential_type if before else "")
+    if not credential_type:
         raise BadRequest("did not supply credential_type")
-    if kind not in (IAM_USER, *_SESSION_TYPES):
+    if credential_type not in (IAM_USER, *_SESSION_TYPES):
         raise BadRequest(
-            f"unrecognized credential_type: {kind[:64]!r}, not one of {', '.join((IAM_USER, *_SESSION_TYPES))}"
+            f"unrecognized credential_type: {credential_type[:64]!r}, "
+            f"not one of {', '.join((IAM_USER, *_SESSION_TYPES))}"
         )
-    role = apply_request_fields(before or Role(credential_type=kind), request, credential_type=kind)
+    role = apply_request_fields(
+        before or Role(credential_type=credential_type), request, credential_type=credential_type
+    )
     if request.get("policy_document"):
         role = msgspec.structs.replace(role, policy_document=compact_policy(role.policy_document))
-    for name, kinds in _TYPES_BY_PARAMETER.items():
-        if getattr(role, name) and kind not in kinds:
-            raise BadRequest(f"{name} is for credential_type {' and '.join(kinds)}, not for {kind}")
+    for name, allowed_types in _TYPES_BY_PARAMETER.items():
+        if getattr(role, name) and credential_type not in allowed_types:
+            raise BadRequest(f"{name} is for credential_type {' and '.join(allowed_types)}, not for {credential_type}")
     _validate_role(role)
     return role
 
@@ -121,8 +124,8 @@ PATHS = ROLES.paths(
         "mfa_serial_number": Text("ARN of the MFA device whose code callers send as mfa_code."),
         "external_id": Text("External ID for assuming the role."),
         "session_tags": KeyValue("Tags of sessions."),
-        "policy": Unsupported("it is the form of Vault before 0.11; use policy_document", deprecated=True),
-        "arn": Unsupported("it is the form of Vault before 0.11; use role_arns or policy_arns", deprecated=True),
+        "policy": Unsupported("only Vault before 0.11 used it; use policy_document", deprecated=True),
+        "arn": Unsupported("only Vault before 0.11 used it; use role_arns or policy_arns", deprecated=True),
     },
     decide=build_role,
     describe=msgspec.structs.asdict,

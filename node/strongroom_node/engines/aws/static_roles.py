@@ -31,7 +31,7 @@ FIRST_KEY_DELAY_SECONDS: Final = 30.0
 """Delay after which the task creates the first key if the request did not."""
 
 CLOCK_SKEW_SECONDS: Final = 30.0
-"""A key that is dated further in the future was created while a clock was ahead, and is due at once."""
+"""A key dated further in the future was created while a clock was ahead, and is due for rotation immediately."""
 
 _CROSS_ACCOUNT_UNSUPPORTED: Final = (
     "a static role cannot be in another account; mount the engine again for that account."
@@ -95,10 +95,10 @@ async def _write(engine: AWSSecretsEngine, request: Request) -> Response | None:
         if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
             raise BadRequest(f"another static role has the user {role.username}: they would delete each other's keys")
         STATIC_ROLES.put(tx, name, before, role)
-        due = (
+        due_at = (
             role.changed_at + role.rotation_period if role.access_key else engine.system.now() + FIRST_KEY_DELAY_SECONDS
         )
-        engine.system.schedule(tx, TASK.name, name, due)
+        engine.system.schedule(tx, TASK.name, name, due_at)
     await tx.commit()
     if not role.access_key:
         try:
@@ -124,10 +124,10 @@ async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | Non
         role = STATIC_ROLES.get(engine.view, name)
         if role is None:
             return None
-        due = role.changed_at + role.rotation_period
+        due_at = role.changed_at + role.rotation_period
         now = engine.system.now()
-        if role.access_key and role.changed_at - CLOCK_SKEW_SECONDS <= now < due:
-            return due  # a request and its task raced, and the other one already rotated
+        if role.access_key and role.changed_at - CLOCK_SKEW_SECONDS <= now < due_at:
+            return due_at  # a request and its task raced, and the other one already rotated
         await _replace_key(engine, name, role)
     return None
 

@@ -40,9 +40,9 @@ PROPAGATION_SECONDS_MAX: Final = 60.0
 
 PROPAGATION_BACKOFF: Final = Backoff(0.25)
 PROPAGATION_RETRIES_MAX: Final = 5
-"""The retries while a new user is not yet visible. They take eight seconds in all."""
+"""Maximum number of retries while a new user is not yet visible; about eight seconds in total."""
 
-_Call = tuple[str, dict[str, str]]
+_IAMCall = tuple[str, dict[str, str]]
 
 
 async def create_user(engine: AWSSecretsEngine, request: Request, name: str, role: Role) -> Response:
@@ -70,8 +70,10 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
                 iam_response = await _send_creation_call(engine, creation, action, parameters)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
-    key = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
-    response_data = {field: iam_response.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
+    element_by_field = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
+    response_data = {
+        field: iam_response.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in element_by_field.items()
+    }
     return await intent.settle({**response_data, "security_token": None, "session_token": None})
 
 
@@ -90,7 +92,7 @@ async def _send_creation_call(
     return await creation.send(call)
 
 
-def plan_creation_calls(user: str, name: str, role: Role) -> Iterator[_Call]:
+def plan_creation_calls(user: str, name: str, role: Role) -> Iterator[_IAMCall]:
     """Yield the calls that create a user, in order. The key comes last, once the user has its permissions."""
     user_parameter = {"UserName": user}
     boundary_parameter = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
@@ -117,7 +119,7 @@ def encode_tags(tags_by_name: dict[str, str]) -> dict[str, str]:
 
 
 _Attachment = tuple[str, str, str, str]
-"""The action that lists them, the path of a member's ID, the action that removes one, and its parameter for the ID."""
+"""One kind of attachment: its list action, the XML path of its ID, its delete action, and the ID parameter."""
 
 _ROLE_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
     ("ListAccessKeys", "{*}AccessKeyId", "DeleteAccessKey", "AccessKeyId"),

@@ -18,7 +18,7 @@ from strongroom_node.sdk.errors import BadRequest, RequestError
 
 T = TypeVar("T")
 
-AUTHORIZATION: Final = "/providers/Microsoft.Authorization"
+AUTHORIZATION_PROVIDER_PATH: Final = "/providers/Microsoft.Authorization"
 AUTHORIZATION_API_VERSION: Final = "2022-04-01"
 
 _QUOTA_EXCEEDED: Final = "Directory_QuotaExceeded"
@@ -29,14 +29,14 @@ _NOT_A_MEMBER: Final = "removed object references do not exist"
 
 
 class SendChange(Protocol):
-    """Runs a call that changes Azure, after checking that this node may still make it."""
+    """Runs a call that changes Azure, after checking that this node is still active."""
 
     async def __call__(self, call: Callable[[], Awaitable[T]], /) -> T:
         """Return the call's result."""
 
 
-class Deletion(NamedTuple):
-    """What Azure confirmed. A 404 confirms nothing, because the object may not have replicated yet."""
+class DeletionResult(NamedTuple):
+    """The deletions that Azure confirmed. A 404 confirms nothing, because the object may not have replicated yet."""
 
     is_application_deleted: bool
     is_complete: bool
@@ -67,7 +67,7 @@ def build_assignment_id(application: Application, grant: AzureRoleGrant) -> str:
     """Derive the ID of a role assignment from the application's random name, so no other assignment can have it."""
     scope, definition = grant.scope.strip("/"), grant.role_id.rpartition("/")[2]
     guid = uuid.uuid5(uuid.NAMESPACE_URL, f"{application.name}/{definition}/{scope}".lower())
-    derived_id = f"/{scope}".rstrip("/") + f"{AUTHORIZATION}/roleAssignments/{guid}"
+    derived_id = f"/{scope}".rstrip("/") + f"{AUTHORIZATION_PROVIDER_PATH}/roleAssignments/{guid}"
     return application.imported_assignments.get(derived_id.lower(), derived_id)
 
 
@@ -76,7 +76,9 @@ async def create_application(
 ) -> Application:
     """Create the application and its service principal, and return their IDs."""
     try:
-        created = await client.rest.retry_unknown_outcomes(partial(_register, client, send, application, role))
+        created = await client.rest.retry_unknown_outcomes(
+            partial(_create_registration, client, send, application, role)
+        )
         application = replace(
             application, object_id=require_text(created, "id"), client_id=require_text(created, "appId")
         )
@@ -90,25 +92,25 @@ async def create_application(
     return replace(application, principal_id=require_text(principal, "id"))
 
 
-async def _register(
-    client: AzureClient, send: SendChange, application: Application, role: Role, is_repeated: bool
+async def _create_registration(
+    client: AzureClient, send: SendChange, application: Application, role: Role, is_retry: bool
 ) -> dict[str, Any]:
     """Create the application, or return the one that an earlier attempt created."""
 
     async def upsert() -> dict[str, Any]:
-        options = {"json": _describe(application, role), "headers": {"Prefer": "create-if-missing"}}
+        options = {"json": _build_properties(application, role), "headers": {"Prefer": "create-if-missing"}}
         created = await client.call_graph(
             "PATCH", _build_application_path(application), operation="create an application", **options
         )
-        if not created and not is_repeated:  # a 204: the application is not ours, and must not be deleted
-            raise BadRequest(f"Azure has an application {application.name} already")
+        if not created and not is_retry:  # a 204: the application is not ours, and must not be deleted
+            raise BadRequest(f"the application {application.name} already exists in Azure")
         return created
 
     return await send(upsert) or await _read_new_object(client, _build_application_path(application))
 
 
 async def _create_principal(
-    client: AzureClient, send: SendChange, application: Application, deadline: float, is_repeated: bool
+    client: AzureClient, send: SendChange, application: Application, deadline: float, is_retry: bool
 ) -> dict[str, Any]:
     """Create the service principal, or return the one that an earlier attempt created."""
     options = {"operation": "create a service principal", "json": {"appId": application.client_id}}
@@ -116,7 +118,7 @@ async def _create_principal(
     try:
         return await client.rest.retry_until_consistent(call, is_pending=_is_application_unknown, deadline=deadline)
     except CloudError as error:
-        if not is_repeated or error.code != _DUPLICATE:
+        if not is_retry or error.code != _DUPLICATE:
             raise
     return await _read_new_object(client, _build_principal_path(application))
 
@@ -128,7 +130,11 @@ async def _read_new_object(client: AzureClient, path: str) -> dict[str, Any]:
 
 async def update_application(client: AzureClient, send: SendChange, application: Application, role: Role) -> None:
     """Set the tags and the sign-in audience of an existing application."""
-    options = {"operation": "update an application", "json": _describe(application, role), "is_idempotent": True}
+    options = {
+        "operation": "update an application",
+        "json": _build_properties(application, role),
+        "is_idempotent": True,
+    }
     call = partial(client.call_graph, "PATCH", f"/applications/{quote_segment(application.object_id)}", **options)
     await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating)
 
@@ -149,7 +155,7 @@ async def add_grants(client: AzureClient, send: SendChange, application: Applica
 
 
 async def find_application(client: AzureClient, application: Application) -> Application | None:
-    """Return the application with its IDs, or None if Azure does not show it."""
+    """Return the application with its IDs, or None if Azure does not find it."""
     graph_object = await client.find_graph(_build_application_path(application), operation="read an application")
     if graph_object is None or application.object_id not in {"", graph_object.get("id")}:
         return None  # another ID is a different application, which took the name after ours was deleted
@@ -179,8 +185,8 @@ async def remove_grants(client: AzureClient, application: Application) -> bool:
     return is_complete
 
 
-async def delete_application(client: AzureClient, application: Application) -> Deletion:
-    """Delete the grants, the service principal and the application, and purge them if the role says so."""
+async def delete_application(client: AzureClient, application: Application) -> DeletionResult:
+    """Delete the grants, the service principal and the application, and purge them with `permanently_delete`."""
     try:
         is_complete = await remove_grants(client, application)
     except RequestError:
@@ -192,8 +198,8 @@ async def delete_application(client: AzureClient, application: Application) -> D
 
 def is_replicating(error: CloudError) -> bool:
     """Return whether a call failed because a new object is not visible yet, or is being changed concurrently."""
-    is_unknown = error.code in {"Request_ResourceNotFound", "PrincipalNotFound"} or _UNKNOWN_REFERENCE in error.reason
-    return is_unknown or azure_passwords.is_conflict(error)
+    is_not_found = error.code in {"Request_ResourceNotFound", "PrincipalNotFound"} or _UNKNOWN_REFERENCE in error.reason
+    return is_not_found or azure_passwords.is_conflict(error)
 
 
 def is_ownership_replicating(error: CloudError) -> bool:
@@ -217,7 +223,7 @@ def _build_principal_path(application: Application) -> str:
     return f"/servicePrincipals(appId={quote_segment(quote_odata(application.client_id))})"
 
 
-def _describe(application: Application, role: Role) -> dict[str, Any]:
+def _build_properties(application: Application, role: Role) -> dict[str, Any]:
     properties: dict[str, Any] = {"displayName": application.name, "tags": role.tags}
     if role.sign_in_audience:
         properties["signInAudience"] = role.sign_in_audience
@@ -260,10 +266,10 @@ async def _remove_member(client: AzureClient, application: Application, group_id
         return False
 
 
-async def _delete_objects(client: AzureClient, application: Application) -> Deletion:
+async def _delete_objects(client: AzureClient, application: Application) -> DeletionResult:
     """Delete the application first: that blocks logins, and Azure deletes the service principal with it."""
     if not application.object_id:
-        return Deletion(is_application_deleted=False, is_complete=False)
+        return DeletionResult(is_application_deleted=False, is_complete=False)
     path = f"/applications/{quote_segment(application.object_id)}"
     is_complete = is_deleted = await _delete_object(client, path, "delete an application")
     if application.principal_id:
@@ -273,24 +279,26 @@ async def _delete_objects(client: AzureClient, application: Application) -> Dele
         for object_id in filter(None, (application.principal_id, application.object_id)):
             path = f"/directory/deletedItems/{quote_segment(object_id)}"
             is_complete &= await _delete_object(client, path, "purge a deleted object")
-    return Deletion(is_deleted, is_complete)
+    return DeletionResult(is_deleted, is_complete)
 
 
 async def _delete_assignment(client: AzureClient, assignment_id: str) -> bool:
-    """Delete a role assignment, and return whether Azure had it. If not, the response is an empty 204."""
+    """Delete a role assignment, and return whether it existed. If not, the response is an empty 204."""
     options = {"operation": "delete a role assignment"}
-    return bool(await _delete(client.call_arm("DELETE", assignment_id, AUTHORIZATION_API_VERSION, **options)))
+    return bool(
+        await _await_ignoring_not_found(client.call_arm("DELETE", assignment_id, AUTHORIZATION_API_VERSION, **options))
+    )
 
 
 async def _delete_object(client: AzureClient, path: str, operation: str) -> bool:
-    """Delete a Graph object, and return whether Azure had it."""
+    """Delete a Graph object, and return whether it existed."""
     call = partial(client.call_graph, "DELETE", path, operation=operation)
     deadline = client.rest.compute_deadline(azure_passwords.CONFLICT_TIMEOUT_SECONDS)
     retried_call = client.rest.retry_until_consistent(call, is_pending=azure_passwords.is_conflict, deadline=deadline)
-    return await _delete(retried_call) is not None
+    return await _await_ignoring_not_found(retried_call) is not None
 
 
-async def _delete(call: Awaitable[dict[str, Any]]) -> dict[str, Any] | None:
+async def _await_ignoring_not_found(call: Awaitable[dict[str, Any]]) -> dict[str, Any] | None:
     try:
         return await call
     except CloudError as error:

@@ -15,20 +15,20 @@ from strongroom_node.sdk.errors import SystemRejected
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 
-SECOND_PASS_SECONDS: Final = 600.0
-"""After this time, "not found" is conclusive."""
+CLEANUP_RETRY_DELAY_SECONDS: Final = 600.0
+"""Delay before an unconfirmed deletion is retried. After this time, "not found" is conclusive."""
 
 
-def put_pending(engine: AzureSecretsEngine, tx: Transaction, application: Application) -> None:
+def schedule_cleanup(engine: AzureSecretsEngine, tx: Transaction, application: Application) -> None:
     """Store an application's record, and schedule the task that cleans it up."""
     APPLICATIONS.put(tx, application.name, None, application)
-    engine.system.schedule(tx, TASK.name, application.name, application.changed_at + SECOND_PASS_SECONDS)
+    engine.system.schedule(tx, TASK.name, application.name, application.changed_at + CLEANUP_RETRY_DELAY_SECONDS)
 
 
-async def store_pending(engine: AzureSecretsEngine, application: Application) -> None:
-    """Commit `put_pending`."""
+async def commit_scheduled_cleanup(engine: AzureSecretsEngine, application: Application) -> None:
+    """Run `schedule_cleanup` in its own transaction."""
     with engine.view.transaction() as tx:
-        put_pending(engine, tx, application)
+        schedule_cleanup(engine, tx, application)
     await tx.commit()
 
 
@@ -39,10 +39,10 @@ def require_same_tenant(engine: AzureSecretsEngine, tenant_id: str) -> None:
 
 
 async def delete_application(engine: AzureSecretsEngine, application: Application) -> bool:
-    """Delete an application with everything that belongs to it, and return whether Azure had the application."""
+    """Delete an application with everything that belongs to it, and return whether the application existed."""
     client, now = engine.get_client(), engine.system.now()
     application = APPLICATIONS.get(engine.view, application.name) or application
-    is_recent = now < application.changed_at + SECOND_PASS_SECONDS
+    is_recent = now < application.changed_at + CLEANUP_RETRY_DELAY_SECONDS
     with engine.system.connection().track_call("remove"):
         existing = await applications.find_application(client, application)
     if existing is None:
@@ -50,16 +50,16 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
     elif is_recent or existing.permanently_delete or existing != application:
         application, is_recent = replace(existing, changed_at=now), True
     if is_recent:
-        await store_pending(engine, application)
+        await commit_scheduled_cleanup(engine, application)
     with engine.system.connection().track_call("remove"):
         deletion = await applications.delete_application(client, application)
     if deletion.is_complete or not is_recent:
-        await _finish(engine, application.name, None)
+        await _complete_cleanup(engine, application.name, None)
     return deletion.is_application_deleted
 
 
 async def clean_up(engine: AzureSecretsEngine, name: str) -> None:
-    """Delete an application unless a role uses it, and otherwise its surplus grants. Hold the role's lock."""
+    """Delete an unused application, or the surplus grants of one that a role uses. The caller holds the role's lock."""
     if (application := APPLICATIONS.get(engine.view, name)) is None:
         return
     await engine.system.require_active()
@@ -84,11 +84,11 @@ async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Applic
     client = engine.get_client()
     with engine.system.connection().track_call("remove"):
         is_complete = await applications.remove_grants(client, surplus_grants)
-    if is_complete or engine.system.now() >= application.changed_at + SECOND_PASS_SECONDS:
-        await _finish(engine, application.name, planned)
+    if is_complete or engine.system.now() >= application.changed_at + CLEANUP_RETRY_DELAY_SECONDS:
+        await _complete_cleanup(engine, application.name, planned)
 
 
-async def _finish(engine: AzureSecretsEngine, name: str, remaining: Application | None) -> None:
+async def _complete_cleanup(engine: AzureSecretsEngine, name: str, remaining: Application | None) -> None:
     """Cancel an application's task, and replace or delete its record."""
     if (before := APPLICATIONS.get(engine.view, name)) is not None:
         with engine.view.transaction() as tx:
@@ -102,7 +102,7 @@ async def _run_task(engine: AzureSecretsEngine, name: str) -> float | None:
         return None
     async with engine.get_role_lock(application.role or name):
         await clean_up(engine, name)
-    return engine.system.now() + SECOND_PASS_SECONDS  # has no effect if `clean_up` moved or canceled the task
+    return engine.system.now() + CLEANUP_RETRY_DELAY_SECONDS  # has no effect if `clean_up` moved or canceled the task
 
 
 TASK: Final = TaskType("clean-up-application", _run_task)

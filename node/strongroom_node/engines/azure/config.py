@@ -10,7 +10,7 @@ from strongroom_node.sdk.records import with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_UNCONFIGURED: Final[dict[str, Any]] = {
+_UNCONFIGURED_RESPONSE: Final[dict[str, Any]] = {
     **dict.fromkeys(("subscription_id", "tenant_id", "client_id", "environment"), ""),
     "root_password_ttl": 0,
 }
@@ -19,8 +19,8 @@ _UNCONFIGURED: Final[dict[str, Any]] = {
 
 async def _read_config(engine: AzureSecretsEngine, _request: Request) -> Response | None:
     config = CONFIG.get(engine.view)
-    if config is None or config == Config(root_password_ttl=0):  # the second is `_UNCONFIGURED` written back
-        return Response(data=dict(_UNCONFIGURED))
+    if config is None or config == Config(root_password_ttl=0):  # the second is `_UNCONFIGURED_RESPONSE` written back
+        return Response(data=dict(_UNCONFIGURED_RESPONSE))
     return Response(data=with_whole_seconds({"subscription_id": config.subscription_id, **config.describe()}))
 
 

@@ -67,13 +67,13 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
         application=None if role.application_object_id else applications.plan_application(client, role, now),
         object_id=role.application_object_id,
     )
-    kind = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
-    secret = Secret(kind.name, ttl=role.ttl, max_ttl=lease.max_ttl, internal=msgspec.to_builtins(lease))
+    secret_type = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
+    secret = Secret(secret_type.name, ttl=role.ttl, max_ttl=lease.max_ttl, internal=msgspec.to_builtins(lease))
     intent = engine.system.intend(
         request,
         secret,
         wait_seconds=IN_FLIGHT_SECONDS_MAX,
-        second_revocation_seconds=cleanup.SECOND_PASS_SECONDS,
+        second_revocation_seconds=cleanup.CLEANUP_RETRY_DELAY_SECONDS,
         due_seconds=INTENT_DUE_SECONDS,
     )
     lease, password = await _create_objects(engine, client, intent, lease, role)
@@ -85,7 +85,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
 async def _create_objects(
     engine: AzureSecretsEngine, client: AzureClient, intent: Intent, lease: AzureLease, role: Role
 ) -> tuple[AzureLease, str]:
-    """Create what the lease names. Return the lease with Azure's IDs, and the password."""
+    """Create the lease's Azure objects. Return the lease with Azure's IDs, and the password."""
     application, expires_at = lease.application, lease.created_at + lease.max_ttl + EXPIRY_MARGIN_SECONDS
     async with Creation(intent, rejections=_REJECTIONS) as creation:
         with engine.system.connection().track_call("make"):
@@ -123,8 +123,8 @@ async def _renew_lease(engine: AzureSecretsEngine, request: Request) -> Response
     lease = msgspec.convert(request.secret_data, AzureLease)
     if (role := ROLES.get(engine.view, lease.role)) is None:
         raise BadRequest(f"role '{lease.role}' does not exist")
-    kind = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
-    return Response(secret=Secret(kind.name, ttl=role.ttl, max_ttl=_compute_max_ttl(role, lease.max_ttl)))
+    secret_type = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
+    return Response(secret=Secret(secret_type.name, ttl=role.ttl, max_ttl=_compute_max_ttl(role, lease.max_ttl)))
 
 
 async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Response | None:
@@ -144,7 +144,7 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
         if not did_exist:
             cleanup.require_same_tenant(engine, lease.tenant_id)
     if not did_exist and engine.system.now() < lease.created_at + REPLICATION_SECONDS:
-        raise Unavailable("Azure does not show the new credentials yet; retry their revocation in a minute")
+        raise Unavailable("the new credentials have not replicated in Azure yet; retry their revocation in a minute")
     return None
 
 

@@ -84,14 +84,14 @@ def update_role(before: Role, request: Request) -> Role:
     return role
 
 
-def _parse_list(text: str, kind: type[T], noun: str) -> tuple[T, ...]:
+def _parse_list(text: str, item_type: type[T], noun: str) -> tuple[T, ...]:
     """Parse a JSON list of objects. As in Vault, their keys are case-insensitive."""
     try:
         items = msgspec.json.decode(text.removeprefix("\ufeff").strip() or "[]", type=list[dict[str, Any]] | None) or []
         if len(items) > GRANTS_MAX:
             raise BadRequest(f"a role has at most {GRANTS_MAX} Azure {noun}")
         return tuple(
-            msgspec.convert({key.lower(): value for key, value in item.items() if value}, kind) for item in items
+            msgspec.convert({key.lower(): value for key, value in item.items() if value}, item_type) for item in items
         )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise BadRequest(f"error parsing Azure {noun}: {error}") from None

@@ -1,7 +1,7 @@
 """Write and delete roles, together with the applications of those with `persist_app`.
 
 Such an application has no lease. Its record and its cleanup task are stored before Azure is changed, so the task
-removes whatever the stored role does not name: the whole application, or the grants of a write that failed.
+removes whatever the stored role does not reference: the entire application, or the grants of a failed write.
 """
 
 from collections.abc import Awaitable, Callable
@@ -40,11 +40,11 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
             if application is not None:
                 ids = {"application_object_id": application.object_id, "client_id": application.client_id}
                 role = replace(role, application_name=application.name, **ids)
-                cleanup.put_pending(engine, tx, application)
+                cleanup.schedule_cleanup(engine, tx, application)
             ROLES.put(tx, name, before, role)
         await tx.commit()
         if application is not None:
-            return await _clean_up(engine, application.name, "previous Azure roles and groups are")
+            return await _try_cleanup(engine, application.name, "previous Azure roles and groups are")
     if role.application_object_id and (role.azure_roles or role.azure_groups or role.tags or role.sign_in_audience):
         unused = "azure_roles, azure_groups, tags and sign_in_audience"
         return Response(warnings=[f"{unused} have no effect on the existing application of application_object_id"])
@@ -64,7 +64,7 @@ async def _provision_application(engine: AzureSecretsEngine, name: str, before: 
         application = replace(applications.plan_application(client, role, now), role=name)
     else:
         application = replace(applications.plan_grants(stored, role), changed_at=now)
-    await cleanup.store_pending(engine, application)
+    await cleanup.commit_scheduled_cleanup(engine, application)
     with engine.system.connection().track_call("make"):
         if stored is None:
             application = await applications.create_application(client, send, application, role)
@@ -90,9 +90,9 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
                 application = replace(
                     application, changed_at=engine.system.now(), permanently_delete=role.permanently_delete
                 )
-                cleanup.put_pending(engine, tx, application)
+                cleanup.schedule_cleanup(engine, tx, application)
         await tx.commit()
-        return None if application is None else await _clean_up(engine, application.name, "application is")
+        return None if application is None else await _try_cleanup(engine, application.name, "application is")
 
 
 async def tear_down(engine: AzureSecretsEngine) -> None:
@@ -113,7 +113,7 @@ async def _delete_applications(engine: AzureSecretsEngine) -> None:
                 if role is not None and role.application_name == name:
                     detached_role = replace(role, application_name="", application_object_id="", client_id="")
                     ROLES.put(tx, application.role, role, detached_role)
-                    cleanup.put_pending(engine, tx, APPLICATIONS.get(tx, name) or application)
+                    cleanup.schedule_cleanup(engine, tx, APPLICATIONS.get(tx, name) or application)
             await tx.commit()
             try:
                 engine.system.connection().require()
@@ -127,7 +127,7 @@ async def _delete_applications(engine: AzureSecretsEngine) -> None:
         raise UpstreamFailed(f"delete these applications in Azure: {', '.join(failures)}")
 
 
-async def _clean_up(engine: AzureSecretsEngine, name: str, subject: str) -> Response | None:
+async def _try_cleanup(engine: AzureSecretsEngine, name: str, subject: str) -> Response | None:
     """Run an application's cleanup now. The role is already stored, so a failure is a warning and the task retries."""
     try:
         await cleanup.clean_up(engine, name)

@@ -11,7 +11,7 @@ from strongroom_node.engines.gcp.resources import parse_resource
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import decode_base64
 
-CHARACTERS_MAX: Final = 128 << 10
+BINDINGS_CHARACTERS_MAX: Final = 128 << 10
 RESOURCES_MAX: Final = 100
 """Each resource needs two calls, and all of them must fit into one request."""
 

@@ -1,7 +1,7 @@
-"""Delete what an account's ledger lists and no record needs: roles, keys, and a roleset's service account.
+"""Delete the unreferenced GCP objects in an account's ledger: role grants, keys, and a roleset's service account.
 
 Cleanup runs at the end of each change, and as a task in case the node stops. An entry leaves the ledger when its object
-was deleted. An object that GCP does not find may be too new, so its entry stays until the ledger has settled.
+was deleted. An object that GCP does not find may still be propagating, so its entry stays until `consistent_at`.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.gcp import policies
 from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bindings, subtract_bindings
-from strongroom_node.engines.gcp.engine import REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
+from strongroom_node.engines.gcp.engine import PROPAGATION_SECONDS_MAX, REQUEST_SECONDS_MAX, GCPSecretsEngine
 from strongroom_node.engines.gcp.records import IMPORTED_TAG, LEDGERS, ROLESETS, Bindings, Ledger, ManagedAccount
 from strongroom_node.engines.gcp.resources import parse_resource
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
@@ -27,10 +27,10 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 POLL_INTERVAL_SECONDS: Final = 60.0
-"""How often cleanup looks for an object that GCP does not show yet."""
+"""How often cleanup polls for an object that is not yet visible in GCP."""
 CONFLICT_RETRY_SECONDS: Final = 20.0
 CLOCK_SKEW_SECONDS: Final = 30.0
-"""The allowance between this node's clock and the creation times that GCP reports."""
+"""The allowed skew between this node's clock and the creation times that GCP reports."""
 DELETED_MEMBER_SECONDS: Final = 60 * 86400.0
 """GCP itself removes a deleted account from all policies within 60 days, so cleanup gives up after that."""
 
@@ -38,11 +38,11 @@ _log = structlog.get_logger("gcp")
 
 
 class AccountState(Enum):
-    """What GCP has under a ledger's email."""
+    """Whether a ledger's email identifies the expected service account in GCP, none, or a different one."""
 
-    SAME = auto()
+    EXPECTED = auto()
     MISSING = auto()
-    FOREIGN = auto()
+    REPLACED = auto()
 
 
 class Garbage(NamedTuple):
@@ -54,17 +54,20 @@ class Garbage(NamedTuple):
     has_account: bool
 
 
-def find_garbage(ledger: Ledger, users: dict[str, ManagedAccount]) -> Garbage:
+def find_garbage(ledger: Ledger, referencing_records: dict[str, ManagedAccount]) -> Garbage:
     """Compare a ledger with the records that use its account, by their storage keys."""
-    bindings = (canonicalize_bindings(user.bindings) for user in users.values())
-    needed_keys = {user.token_key.private_key_id for user in users.values() if user.token_key is not None}
+    bindings = (canonicalize_bindings(record.bindings) for record in referencing_records.values())
+    needed_keys = {
+        record.token_key.private_key_id for record in referencing_records.values() if record.token_key is not None
+    }
     return Garbage(
         grants=subtract_bindings(
-            ledger.grants, merge_bindings(pair for user_bindings in bindings for pair in user_bindings.items())
+            ledger.grants, merge_bindings(pair for record_bindings in bindings for pair in record_bindings.items())
         ),
         key_ids=tuple(key_id for key_id in ledger.key_ids if key_id not in needed_keys),
         key_attempts=ledger.key_attempts,
-        has_account=bool(ledger.creation_tag) and not any(key.startswith(ROLESETS.prefix) for key in users),
+        has_account=bool(ledger.creation_tag)
+        and not any(key.startswith(ROLESETS.prefix) for key in referencing_records),
     )
 
 
@@ -82,8 +85,8 @@ class _CleanupRun:
     def __init__(self, engine: GCPSecretsEngine, ledger: Ledger) -> None:
         self._engine, self._gcp, self._ledger = engine, engine.gcp, ledger
         self._now = engine.system.now()
-        self._is_settled = self._now >= ledger.settles_at
-        self._state = AccountState.SAME
+        self._is_consistent = self._now >= ledger.consistent_at
+        self._state = AccountState.EXPECTED
         self.errors: list[CloudError] = []
 
     async def delete(self, garbage: Garbage) -> None:
@@ -97,7 +100,7 @@ class _CleanupRun:
         for key_id in garbage.key_ids:
             await self._try_step(partial(self._delete_key, key_id))
         if garbage.key_attempts:
-            await self._try_step(self._delete_lost_keys)
+            await self._try_step(self._delete_orphaned_keys)
 
     async def _try_step(self, step: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -117,7 +120,7 @@ class _CleanupRun:
         if not ledger.unique_id and (ledger.creation_tag == IMPORTED_TAG or ledger.creation_tag in account.description):
             self._ledger = replace(ledger, unique_id=account.unique_id)
         elif ledger.unique_id != account.unique_id:
-            self._state = AccountState.FOREIGN
+            self._state = AccountState.REPLACED
 
     async def _store(self, edit: Callable[[Ledger], Ledger]) -> None:
         await self._engine.store_ledger(self._ledger.name, edit)
@@ -125,7 +128,7 @@ class _CleanupRun:
     async def _remove_roles(self, name: str, roles: tuple[str, ...]) -> None:
         ledger, resource, rest = self._ledger, parse_resource(name), self._gcp.rest
         members = {f"deleted:serviceAccount:{ledger.email}?uid={ledger.unique_id}"}
-        if self._state is not AccountState.FOREIGN:
+        if self._state is not AccountState.REPLACED:
             members.add(f"serviceAccount:{ledger.email}")
 
         async def remove() -> bool:
@@ -142,45 +145,49 @@ class _CleanupRun:
                 self._gcp, remove, is_pending=policies.is_conflict, deadline=deadline
             )
         except CloudError as error:
-            is_purged = self._state is not AccountState.SAME and self._now > ledger.settles_at + DELETED_MEMBER_SECONDS
+            is_purged = (
+                self._state is not AccountState.EXPECTED and self._now > ledger.consistent_at + DELETED_MEMBER_SECONDS
+            )
             if not (is_not_found(error) or is_purged):
                 raise
             is_removed = False
-        if is_removed or self._is_settled:
+        if is_removed or self._is_consistent:
             await self._store(lambda stored: replace(stored, grants=subtract_bindings(stored.grants, {name: roles})))
 
     async def _delete_account(self) -> None:
         ledger = self._ledger
-        if self._state is AccountState.SAME:
+        if self._state is AccountState.EXPECTED:
             await self._engine.system.require_active()
             url = AccountName(ledger.project, ledger.unique_id).build_url()  # no other account ever has this ID
             try:
                 await self._gcp.call("DELETE", url, operation=f"delete the account {ledger.email}")
             except CloudError as error:
                 if is_not_found(error):
-                    return  # the next pass decides whether it is gone or too new
+                    return  # the next pass decides whether it is deleted or still propagating
                 raise
-        elif self._state is AccountState.MISSING and not self._is_settled:
+        elif self._state is AccountState.MISSING and not self._is_consistent:
             return
         await self._store(lambda stored: replace(stored, creation_tag="", key_ids=(), key_attempts=(), leased_keys={}))
 
     async def _delete_key(self, key_id: str) -> None:
         await self._engine.system.require_active()
-        if await gcp_iam.delete_key(self._gcp, self._ledger.name, key_id) or self._is_settled:
+        if await gcp_iam.delete_key(self._gcp, self._ledger.name, key_id) or self._is_consistent:
             await self._store(lambda stored: replace(stored, key_ids=tuple(sorted({*stored.key_ids} - {key_id}))))
 
-    async def _delete_lost_keys(self) -> None:
+    async def _delete_orphaned_keys(self) -> None:
         """Delete the keys of our own account that were created during an attempt, and that nothing references."""
         ledger, system = self._ledger, self._engine.system
         recorded_key_ids = {
             *ledger.key_ids,
             *(key_id for key_id, lease in ledger.leased_keys.items() if system.has_lease(lease)),
         }
-        for key in await gcp_iam.list_keys(self._gcp, ledger.name) if self._state is AccountState.SAME else ():
+        for key in await gcp_iam.list_keys(self._gcp, ledger.name) if self._state is AccountState.EXPECTED else ():
             if key.id not in recorded_key_ids and is_from_attempt(key, ledger.key_attempts):
                 await system.require_active()
                 await gcp_iam.delete_key(self._gcp, ledger.name, key.id)
-        if expired_attempts := {attempt for attempt in ledger.key_attempts if self._now >= attempt + SETTLE_SECONDS}:
+        if expired_attempts := {
+            attempt for attempt in ledger.key_attempts if self._now >= attempt + PROPAGATION_SECONDS_MAX
+        }:
             await self._store(
                 lambda stored: replace(stored, key_attempts=tuple({*stored.key_attempts} - expired_attempts))
             )
@@ -205,9 +212,16 @@ async def clean_up(engine: GCPSecretsEngine, email: str) -> bool:
             raise run.errors[0]
     with engine.view.transaction() as tx:
         ledger = LEDGERS.get(tx, email) or ledger
-        users = _find_referencing_records(tx, ledger)  # a record may have stopped using the account in the meantime
-        is_clean = not any(find_garbage(ledger, users))
-        LEDGERS.put(tx, email, ledger, None if is_clean and not users else replace(ledger, users=tuple(users)))
+        referencing_records = _find_referencing_records(
+            tx, ledger
+        )  # a record may have stopped using the account in the meantime
+        is_clean = not any(find_garbage(ledger, referencing_records))
+        LEDGERS.put(
+            tx,
+            email,
+            ledger,
+            None if is_clean and not referencing_records else replace(ledger, users=tuple(referencing_records)),
+        )
         if is_clean:
             engine.system.schedule(tx, TASK.name, email, 0)
     await tx.commit()
@@ -236,7 +250,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
             if (ledger := LEDGERS.get(engine.view, email)) is None:
                 continue
             await engine.store_ledger(ledger.name, partial(replace, users=()))
-            reason = outage or "GCP does not show a new object yet"
+            reason = outage or "a new object is not yet visible in GCP"
             try:
                 if not outage and await clean_up(engine, email):
                     continue

@@ -17,9 +17,9 @@ from strongroom_storage.transaction import Transaction
 T = TypeVar("T")
 
 REQUEST_SECONDS_MAX: Final = 120.0
-"""An upper bound on a request, which the listener ends after 90 s, and on the call that it may leave in flight."""
-SETTLE_SECONDS: Final = 600.0
-"""After this time, GCP shows every object that a call has created, even if a stalled node sent that call late."""
+"""An upper bound on a request, which times out after 90 s, and on the call that it may leave in flight."""
+PROPAGATION_SECONDS_MAX: Final = 600.0
+"""After this time, every created object is visible in GCP, even if a stalled node sent its call late."""
 
 REJECTIONS: Final = (CloudError, CloudThrottled, SystemRejected, BadRequest)
 """The errors which show that a call that is not idempotent had no effect."""
@@ -41,7 +41,7 @@ class GCPSecretsEngine(GCPMount):
 
     @asynccontextmanager
     async def lock(self, name: str) -> AsyncIterator[None]:
-        """Serialize the changes of a record, by its storage key, or of an account, by its email. Records come first."""
+        """Serialize the changes of a record, by its storage key, or of an account, by its email. Lock records first."""
         lock = self._locks.setdefault(name, asyncio.Lock())
         with self.system.connection().track_waiting():
             await lock.acquire()
@@ -51,7 +51,7 @@ class GCPSecretsEngine(GCPMount):
             lock.release()
 
     @contextmanager
-    def serve_request(self, operation: str) -> Iterator[None]:
+    def track_request(self, operation: str) -> Iterator[None]:
         """Track GCP's health during a client's request, and report GCP's rejections as BadRequest."""
         connection = self.system.connection()
         connection.require()
@@ -64,7 +64,7 @@ class GCPSecretsEngine(GCPMount):
     async def retry_while_new(
         self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
     ) -> T:
-        """Repeat a call while it fails because GCP may not know the account or its token key yet."""
+        """Retry a call while the account or its token key may still be propagating within GCP."""
         seconds = min(account.changed_at + REQUEST_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS)
         rest = self.gcp.rest
         return await rest.retry_until_consistent(call, is_pending=is_pending, deadline=rest.compute_deadline(seconds))
@@ -79,7 +79,7 @@ class GCPSecretsEngine(GCPMount):
         LEDGERS.put(tx, account.email, before, edit(before or Ledger(project=account.project, email=account.email)))
 
     async def store_ledger(self, account: AccountName, edit: Callable[[Ledger], Ledger | None]) -> None:
-        """Commit `edit_ledger`. The commit also proves that this node is still active."""
+        """Run `edit_ledger` in its own transaction. The commit also confirms that this node is still active."""
         with self.view.transaction() as tx:
             self.edit_ledger(tx, account, edit)
         await tx.commit()

@@ -33,7 +33,7 @@ MANAGED_FIELDS: Final[dict[str, Field]] = {
     ),
     "bindings": Text(
         'IAM roles in HCL or JSON: resource "NAME" { roles = [...] }.',
-        max_length=bindings.CHARACTERS_MAX,
+        max_length=bindings.BINDINGS_CHARACTERS_MAX,
         common=True,
         syntax="hcl",
     ),
@@ -68,9 +68,9 @@ def read_email(request: Request, before: str) -> str:
 
 
 async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_project: str) -> ServiceAccount:
-    """Read the account of a static or impersonated account. Raises BadRequest or CloudError.
+    """Read the service account behind a static or impersonated account. Raises BadRequest or CloudError.
 
-    Without `stored_project`, this is the first read, so wait in case the account is too new for GCP to show.
+    Without `stored_project`, this is the first read, so retry in case a new account is still propagating.
     """
     fetch = partial(gcp_iam.fetch_account, engine.gcp, engine.locate_account(email, stored_project))
     if stored_project:

@@ -41,7 +41,7 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         email, scopes = read_email(request, before.email), read_scopes(request, before.token_scopes)
         if (ttl := request.get("ttl", before.ttl)) > TTL_SECONDS_MAX:
             raise BadRequest("ttl cannot exceed 12 hours, which is GCP's limit")
-        with engine.serve_request("make"):
+        with engine.track_request("make"):
             existing = await fetch_existing_account(engine, email, before.project)
         account = ImpersonatedAccount(project=existing.project_id, email=existing.email, token_scopes=scopes, ttl=ttl)
         await IMPERSONATED_ACCOUNTS.change(engine, request, lambda _before, _request: account)
@@ -66,7 +66,7 @@ async def _issue_token(engine: GCPSecretsEngine, request: Request) -> Response |
     seconds = compute_lifetime(account, engine.get_config())
     url = AccountName(ANY_PROJECT, account.email, CREDENTIALS_API).build_url() + ":generateAccessToken"
     body = {"scope": account.token_scopes, "lifetime": f"{seconds:.0f}s"}
-    with engine.serve_request("login"):
+    with engine.track_request("login"):
         document = await engine.gcp.call(
             "POST", url, operation=f"impersonate {account.email}", json=body, is_idempotent=True
         )

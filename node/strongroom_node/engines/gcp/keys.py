@@ -2,7 +2,7 @@
 
 GCP chooses a key's ID, and a key has no label, so the intent holds only the account and the time. A key whose response
 was lost is unusable, because its private part is lost too, but it counts against the account's limit. Cleanup deletes
-it from a roleset's account. On other accounts it cannot be proven ours, so the error at the limit only names it.
+it from a roleset's account. On other accounts its origin is unknown, so the key limit error only lists it.
 """
 
 import hashlib
@@ -15,7 +15,12 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.gcp.bindings import canonicalize_bindings
 from strongroom_node.engines.gcp.cleanup import POLL_INTERVAL_SECONDS, schedule_cleanup
-from strongroom_node.engines.gcp.engine import REJECTIONS, REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
+from strongroom_node.engines.gcp.engine import (
+    PROPAGATION_SECONDS_MAX,
+    REJECTIONS,
+    REQUEST_SECONDS_MAX,
+    GCPSecretsEngine,
+)
 from strongroom_node.engines.gcp.fields import require_account
 from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_ACCOUNTS, Ledger, ManagedAccount
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
@@ -92,7 +97,7 @@ async def _issue_key(records: Records[ManagedAccount], engine: GCPSecretsEngine,
         if (request.get(field) or choices[0]) not in choices:
             raise BadRequest(f"{field} must be one of {', '.join(choices)}")
     account = require_account(records, engine, request, ACCOUNT_KEY)
-    with engine.serve_request("make"):
+    with engine.track_request("make"):
         async with engine.lock(account.email):  # cleanup must not see the key before its lease is stored
             if require_account(records, engine, request, ACCOUNT_KEY) != account:
                 raise Unavailable("the account was changed concurrently; retry the request")
@@ -137,17 +142,22 @@ async def _create_leased_key(
 
 
 async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
-    """Delete a key. If its ID is unknown, or it may be too new for GCP to find, leave it to cleanup."""
-    settles_at = lease.requested_at + SETTLE_SECONDS
+    """Delete a key. If its ID is unknown, or it may still be propagating, leave it to cleanup."""
+    consistent_at = lease.requested_at + PROPAGATION_SECONDS_MAX
 
     def edit(ledger: Ledger) -> Ledger:
         if not lease.key_id:
             return add_key_attempt(ledger, lease.requested_at)
-        return replace(ledger, key_ids=(*ledger.key_ids, lease.key_id), settles_at=max(ledger.settles_at, settles_at))
+        return replace(
+            ledger, key_ids=(*ledger.key_ids, lease.key_id), consistent_at=max(ledger.consistent_at, consistent_at)
+        )
 
     if lease.key_id:
         with engine.system.connection().track_call("remove"):
-            if await gcp_iam.delete_key(engine.gcp, lease.account, lease.key_id) or engine.system.now() >= settles_at:
+            if (
+                await gcp_iam.delete_key(engine.gcp, lease.account, lease.key_id)
+                or engine.system.now() >= consistent_at
+            ):
                 return
     with engine.view.transaction() as tx:
         engine.edit_ledger(tx, lease.account, edit)
@@ -165,8 +175,8 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     account = engine.view.get_checked(lease.record, ROLESETS.decode)
     if account is None or account.email != lease.email or compute_bindings_digest(account) != lease.bindings_digest:
         raise BadRequest(f"{lease.record} was deleted, rotated or given other bindings since the key was issued")
-    if engine.system.now() >= lease.requested_at + REQUEST_SECONDS_MAX:  # GCP may not show a newer key
-        with engine.serve_request("renew"):
+    if engine.system.now() >= lease.requested_at + REQUEST_SECONDS_MAX:  # a newer key may still be propagating
+        with engine.track_request("renew"):
             if not await gcp_iam.has_key(engine.gcp, lease.account, lease.key_id):
                 raise BadRequest("the key no longer exists in GCP")
     return Response(secret=Secret(KEY.name, ttl=config.ttl, max_ttl=config.max_ttl))

@@ -106,7 +106,7 @@ def is_conflict(error: CloudError) -> bool:
 async def retry_edit(
     gcp: GCPClient, edit: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool], deadline: float
 ) -> T:
-    """Repeat an edit while it is pending, and after server errors. It reads the policy first, so it can be repeated."""
+    """Retry a policy edit after `is_pending` errors and server errors. Each attempt rereads the policy, so is safe."""
     rest = gcp.rest
     return await rest.retry_unknown_outcomes(
         lambda _is_repeated: rest.retry_until_consistent(edit, is_pending=is_pending, deadline=deadline)
@@ -121,17 +121,17 @@ def _build_policy_url(resource: Resource, method: str) -> str:
 
 async def fetch_policy(gcp: GCPClient, resource: Resource) -> Policy:
     """Read a resource's policy. Raises CloudError."""
-    kind, parameter = resource.type, resource.type.version_parameter
+    resource_type, parameter = resource.type, resource.type.version_parameter
     bodies = {"body": {"options": {"requestedPolicyVersion": POLICY_VERSION}}, "empty-body": {}, "none": None}
     document = await gcp.call(
-        kind.method,
+        resource_type.method,
         _build_policy_url(resource, "getIamPolicy"),
         operation=f"read the IAM policy of {resource.canonical_name}",
         query=None if parameter in bodies else {parameter: str(POLICY_VERSION)},
         json=bodies.get(parameter),
         is_idempotent=True,
     )
-    if kind == DATASET:
+    if resource_type == DATASET:
         return DatasetAccess(convert_response(document.get("access", []), list[Entry]), str(document.get("etag", "")))
     convert_response(document.get("bindings", []), list[Entry])
     return IAMPolicy(document)

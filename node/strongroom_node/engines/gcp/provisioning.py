@@ -10,7 +10,12 @@ from msgspec.structs import replace
 from strongroom_node.engines.gcp import policies
 from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bindings
 from strongroom_node.engines.gcp.cleanup import schedule_cleanup, try_cleanup
-from strongroom_node.engines.gcp.engine import REJECTIONS, REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
+from strongroom_node.engines.gcp.engine import (
+    PROPAGATION_SECONDS_MAX,
+    REJECTIONS,
+    REQUEST_SECONDS_MAX,
+    GCPSecretsEngine,
+)
 from strongroom_node.engines.gcp.fields import build_response, require_account
 from strongroom_node.engines.gcp.keys import add_key_attempt, create_key
 from strongroom_node.engines.gcp.records import ACCESS_TOKEN, Ledger, ManagedAccount
@@ -46,14 +51,16 @@ class AccountChange:
         self.warnings: list[str] = []
 
     async def begin(self) -> None:
-        """Register the record in the ledger, and schedule the cleanup for the case that the change never ends."""
-        engine, user = self._engine, self._records.prefix + self._name
-        settles_at = engine.system.now() + SETTLE_SECONDS
+        """Register the record in the ledger, and schedule a cleanup in case the change never completes."""
+        engine, record_key = self._engine, self._records.prefix + self._name
+        consistent_at = engine.system.now() + PROPAGATION_SECONDS_MAX
         with engine.view.transaction() as tx:
             engine.edit_ledger(
                 tx,
                 self.account.name,
-                lambda ledger: replace(ledger, users=tuple(sorted({*ledger.users, user})), settles_at=settles_at),
+                lambda ledger: replace(
+                    ledger, users=tuple(sorted({*ledger.users, record_key})), consistent_at=consistent_at
+                ),
             )
             schedule_cleanup(engine, tx, self.account.email, REQUEST_SECONDS_MAX)
         await tx.commit()
@@ -61,13 +68,13 @@ class AccountChange:
     async def create_account(self) -> None:
         """Create the service account of a roleset."""
         name, tag = self.account.name, random_base62(TAG_CHARACTERS)
-        texts = {
+        properties = {
             "displayName": f"Service account for Vault secrets backend role set {self._name}"[
                 :DISPLAY_NAME_CHARACTERS_MAX
             ],
             "description": f"Managed by Strongroom, which deletes it with its roleset. Tag: {tag}",
         }
-        body = {"accountId": name.email.partition("@")[0], "serviceAccount": texts}
+        body = {"accountId": name.email.partition("@")[0], "serviceAccount": properties}
         url = build_api_url(IAM, "projects", name.project, "serviceAccounts")
         await self._engine.store_ledger(name, partial(replace, creation_tag=tag))
         try:
@@ -80,7 +87,7 @@ class AccountChange:
         )
 
     async def adopt_account(self, existing: ServiceAccount) -> None:
-        """Record the ID of a static account. What the mount added to an earlier account of that name is gone."""
+        """Record the ID of a static account. Discard the grants of an earlier account with the same email."""
 
         def edit(ledger: Ledger) -> Ledger:
             if ledger.unique_id not in {"", existing.unique_id}:
@@ -96,7 +103,7 @@ class AccountChange:
             await policies.retry_edit(self._gcp, grant, is_pending=self._is_grant_pending, deadline=self._deadline)
 
     def _is_grant_pending(self, error: CloudError) -> bool:
-        """Return whether the policy has changed, or the resource's service does not know the account yet."""
+        """Return whether the policy has changed, or the account has not propagated to the resource's service."""
         return policies.is_conflict(error) or (error.status == 400 and self.account.email in error.reason)
 
     async def _grant_missing_roles(self, name: str, roles: tuple[str, ...]) -> None:
@@ -122,15 +129,15 @@ class AccountChange:
         if self.account.secret_type != ACCESS_TOKEN:
             return
         key = await self._gcp.rest.retry_until_consistent(
-            self._attempt_key, is_pending=gcp_iam.may_be_too_new, deadline=self._deadline
+            self._try_create_key, is_pending=gcp_iam.may_be_too_new, deadline=self._deadline
         )
         token_key = gcp_iam.parse_created_key(key)
         self.account = replace(self.account, token_key=token_key, changed_at=self._engine.system.now())
 
-    async def _attempt_key(self) -> gcp_iam.KeyResource:
+    async def _try_create_key(self) -> gcp_iam.KeyResource:
         engine, account, now = self._engine, self.account.name, self._engine.system.now()
 
-        def end_attempt(ledger: Ledger, *key_ids: str) -> Ledger:
+        def clear_attempt(ledger: Ledger, *key_ids: str) -> Ledger:
             attempts = list(ledger.key_attempts)
             if now in attempts:
                 attempts.remove(now)
@@ -140,9 +147,9 @@ class AccountChange:
         try:
             key = await create_key(engine, account)
         except REJECTIONS:
-            await engine.store_ledger(account, end_attempt)
+            await engine.store_ledger(account, clear_attempt)
             raise
-        await engine.store_ledger(account, lambda ledger: end_attempt(ledger, key.id))
+        await engine.store_ledger(account, lambda ledger: clear_attempt(ledger, key.id))
         return key
 
     async def commit(self) -> None:
@@ -207,7 +214,7 @@ async def rotate_token_key(
     name = records.key(request)
     async with engine.lock(records.prefix + name):
         account = require_account(records, engine, request, ACCESS_TOKEN)
-        with engine.serve_request("rotate"):
+        with engine.track_request("rotate"):
             async with change_account(engine, records, name, account) as change:
                 await change.create_token_key()
     return build_response(change.warnings)

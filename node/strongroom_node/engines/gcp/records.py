@@ -38,7 +38,7 @@ class ManagedAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     token_key: ServiceAccountKey | None = None
     """The key that is exchanged for access tokens."""
     changed_at: float = 0.0
-    """When the account or its token key was last replaced, in Unix seconds. GCP may not know them for a minute."""
+    """When the account or its token key was last replaced, in Unix seconds. Propagation can take a minute."""
 
     @property
     def name(self) -> AccountName:
@@ -59,7 +59,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Everything that the mount has created, or is about to create, for one service account.
 
     Rolesets and static accounts have no lease, so this record is their intent. It is written before each change in
-    GCP. Cleanup deletes what it lists and no record needs, and nothing else.
+    GCP. Cleanup deletes only the listed objects that no roleset or static account references.
     """
 
     project: str
@@ -78,7 +78,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Lease IDs by key ID."""
     key_attempts: tuple[float, ...] = ()
     """When keys were requested whose response may have been lost, in Unix seconds. Only for a roleset's account."""
-    settles_at: float = 0.0
+    consistent_at: float = msgspec.field(name="settles_at", default=0.0)
     """Until this time, an object that GCP does not find may still appear."""
 
     @property

@@ -91,10 +91,10 @@ def list_resource_types() -> tuple[ResourceType, ...]:
 def _index_types() -> dict[tuple[int, str], list[tuple[list[str], ResourceType]]]:
     """Index the types' patterns by length and penultimate part. Compute Engine's `global` is optional, as in Vault."""
     index = defaultdict(list)
-    for kind in list_resource_types():
-        for pattern in dict.fromkeys((kind.pattern, kind.pattern.replace("/global/", "/"))):
+    for resource_type in list_resource_types():
+        for pattern in dict.fromkeys((resource_type.pattern, resource_type.pattern.replace("/global/", "/"))):
             parts = pattern.split("/")
-            index[len(parts), parts[-2]].append((parts, kind))
+            index[len(parts), parts[-2]].append((parts, resource_type))
     return dict(index)
 
 
@@ -114,11 +114,13 @@ def _split_name(name: str) -> tuple[str, list[str]]:
 
 def _match_types(service: str, segments: list[str]) -> Iterator[Resource]:
     keys = dict.fromkeys((len(segments), part) for part in (*segments[-2:-1], "*"))
-    for parts, kind in (entry for key in keys for entry in _index_types().get(key, ())):
+    for parts, resource_type in (entry for key in keys for entry in _index_types().get(key, ())):
         pairs = list(zip(parts, segments, strict=True))
-        if service in {"", kind.service} and all(part in {"*", segment} for part, segment in pairs):
+        if service in {"", resource_type.service} and all(part in {"*", segment} for part, segment in pairs):
             ids = iter([segment for part, segment in pairs if part == "*"])
-            yield Resource(kind, tuple([next(ids) if part == "*" else part for part in kind.pattern.split("/")]))
+            yield Resource(
+                resource_type, tuple([next(ids) if part == "*" else part for part in resource_type.pattern.split("/")])
+            )
 
 
 def parse_resource(name: str) -> Resource:

@@ -28,7 +28,7 @@ from strongroom_storage.crypto.entropy import random_base62
 
 ACCOUNT_ID_CHARACTERS_MAX: Final = 30
 RANDOM_CHARACTERS: Final = 10
-"""About 50 bits, in the place where Vault has the Unix time."""
+"""Length of the random suffix of an account ID, about 50 bits. Vault uses the Unix time instead."""
 
 _PROJECT_ID: Final = re.compile(r"(?:[a-z][a-z0-9.-]{0,99}:)?[a-z][a-z0-9-]{0,62}")
 
@@ -74,7 +74,7 @@ async def _rotate_account(engine: GCPSecretsEngine, request: Request) -> Respons
 async def _replace_account(engine: GCPSecretsEngine, name: str, roleset: ManagedAccount) -> list[str]:
     """Store a roleset with a new account, and delete its previous one. Return any warnings."""
     account = replace(roleset, email=generate_email(name, roleset.project), changed_at=engine.system.now())
-    with engine.serve_request("make"):
+    with engine.track_request("make"):
         async with change_account(engine, ROLESETS, name, account) as change:
             await change.create_account()
             await change.grant_roles()

@@ -31,7 +31,7 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         before = STATIC_ACCOUNTS.get(engine.view, name) or template
         email = read_email(request, before.email)
         account, warnings = await apply_managed_fields(engine, request, before)
-        with engine.serve_request("make"):
+        with engine.track_request("make"):
             deadline = engine.gcp.rest.compute_deadline()
             existing = await fetch_existing_account(engine, email, before.project)
             account = replace(account, project=existing.project_id, email=existing.email)

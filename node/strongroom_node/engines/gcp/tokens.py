@@ -44,7 +44,7 @@ async def _issue_token(records: Records[ManagedAccount], engine: GCPSecretsEngin
     if account.token_key is None:
         raise Internal("the record has no token key: call rotate-key")
     fetch = partial(engine.gcp.fetch_access_token, account.token_key, account.token_scopes)
-    with engine.serve_request("login"):
+    with engine.track_request("login"):
         token = await engine.retry_while_new(account, fetch, is_pending=lambda error: error.code == "invalid_grant")
     now = engine.system.now()
     return build_token_response(token.value, now + token.expires_in, now)

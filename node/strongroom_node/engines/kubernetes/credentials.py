@@ -159,7 +159,7 @@ async def _request_token(
 async def _delete_objects(engine: KubernetesSecretsEngine, reservation: Reservation, uids: Mapping[str, str]) -> None:
     """Delete a lease's objects, even after a rejection. Raises BadRequest with all rejections.
 
-    The binding goes first, because the API accepts the token of a deleted account for ten more seconds.
+    The binding is deleted first, because the API accepts the token of a deleted account for ten more seconds.
     """
     errors: list[str] = []
     for path in reversed(reservation.names):

@@ -39,7 +39,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __repr__(self) -> str:
         """Omit the token."""
-        return f"<Config of {self.kubernetes_host}>"
+        return f"<Config {self.kubernetes_host}>"
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -116,8 +116,8 @@ class KubernetesSecretsEngine(Engine):
             raise BadRequest(*error.messages) from None
         if not client.bearer:
             raise BadRequest("service_account_jwt is not set, and the mount has no token of this node's pod")
-        is_host_chosen = bool(config.kubernetes_host) and not config.service_account_jwt
-        if is_host_chosen and not (client.tls and is_pod_ca(config.kubernetes_ca_cert)):
+        sends_pod_token_to_custom_host = bool(config.kubernetes_host) and not config.service_account_jwt
+        if sends_pod_token_to_custom_host and not (client.tls and is_pod_ca(config.kubernetes_ca_cert)):
             raise BadRequest(
                 "the pod's token is sent only to its own cluster: use https with its CA, or set service_account_jwt"
             )

@@ -27,7 +27,7 @@ RULES_CHARACTERS_MAX: Final = 64 << 10
 
 _RBAC: Final = "rbac.authorization.k8s.io"
 _DNS_LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
-_NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9-]")
+_INVALID_NAME_CHARACTERS: Final = re.compile(r"[^A-Za-z0-9-]")
 
 
 class Manifest(NamedTuple):
@@ -75,7 +75,7 @@ def is_object_name(name: str) -> bool:
 def generate_name(role: Role, display_name: str, now: float) -> str:
     """Generate the name of a lease's objects. Characters that names cannot have become `-`. Raises BadRequest."""
     values = {"DisplayName": display_name, "RoleName": role.name}
-    values = {field: _NOT_IN_NAMES.sub("-", value).lower() for field, value in values.items()}
+    values = {field: _INVALID_NAME_CHARACTERS.sub("-", value).lower() for field, value in values.items()}
     try:
         name = UsernameTemplate(role.name_template or NAME_TEMPLATE, values).fill(values, now)
     except TemplateInvalid as error:

@@ -28,7 +28,7 @@ _ACCESS_ERRORS: Final = frozenset(
         ResultCode.INSUFFICIENT_ACCESS_RIGHTS,
     }
 )
-"""Results with which a directory rejects any password."""
+"""Result codes that indicate an access problem, and say nothing about the password."""
 
 StorePasswords = Callable[[Passwords, Passwords], Awaitable[None]]
 
@@ -51,7 +51,7 @@ async def search_entries(engine: LDAPSecretsEngine, base: str, attribute: str = 
 
 
 async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
-    """Return the DN of the account with this DN, or with another name that binds. Raises BadRequest."""
+    """Return the DN of the account with this DN, or with this bind name, such as a UPN. Raises BadRequest."""
     settings = engine.get_config().settings
     if "=" in name:
         return _require_one(await search_entries(engine, name), f'"{name}"')
@@ -108,7 +108,7 @@ class AccountRotation:
     store_step: StorePasswords
     is_root: bool = False
     expires_previous_password: bool = False
-    """Whether to cut short the hour in which Active Directory accepts the previous password, by an extra change."""
+    """Whether to change the password twice, which ends Active Directory's one-hour grace period for the old one."""
     is_resumed: bool = False
     was_set: bool = False
     rejection: str = ""
@@ -141,7 +141,7 @@ class AccountRotation:
                 raise  # the earlier attempt may have set the password, so it stays pending
             # A password history rejects the password that the earlier attempt has set.
             if not (self.is_resumed and await self._is_accepted(password)):
-                if self.is_resumed and self.is_root:  # a replica may lack it, and nothing could reset a lost one
+                if self.is_resumed and self.is_root:  # it may be set but not replicated yet
                     await self.engine.store_fallback_password(password)
                 self.rejection = error.messages[0]
                 raise PasswordRejected from None

@@ -21,11 +21,11 @@ from strongroom_storage.view import StorageView
 
 def _read_set(source: StorageView | Transaction, name: str) -> tuple[LibrarySet, dict[str, LibraryAccount]]:
     """Return a set and its accounts by name. Raises BadRequest if it does not exist."""
-    library = SETS.get(source, name)
-    if library is None:
+    library_set = SETS.get(source, name)
+    if library_set is None:
         raise BadRequest(f'"{name}" doesn\'t exist')
-    accounts = {username: ACCOUNTS.get(source, hash_name(username)) for username in library.service_account_names}
-    return library, {username: account for username, account in accounts.items() if account is not None}
+    accounts = {username: ACCOUNTS.get(source, hash_name(username)) for username in library_set.service_account_names}
+    return library_set, {username: account for username, account in accounts.items() if account is not None}
 
 
 def _identify_caller(request: Request) -> tuple[str, str]:
@@ -36,29 +36,31 @@ def _identify_caller(request: Request) -> tuple[str, str]:
 
 
 def _is_borrower(request: Request, check_out: CheckOut) -> bool:
-    token, entity_id = _identify_caller(request)
-    return token == check_out.token or (bool(entity_id) and entity_id == check_out.entity_id)
+    token_hash, entity_id = _identify_caller(request)
+    return token_hash == check_out.token or (bool(entity_id) and entity_id == check_out.entity_id)
 
 
 async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Check out the first available account. The check-out and its lease are one write, and need no directory."""
     name = SETS.key(request)
     with engine.view.transaction() as tx:  # unlike the view, it sees the check-outs that are in flight
-        library, accounts = _read_set(tx, name)
+        library_set, accounts = _read_set(tx, name)
     account = next((account for account in accounts.values() if account.is_available), None)
     if account is None:
         raise BadRequest("No service accounts available for check-out.")
-    username, (token, entity_id) = account.passwords.given.username, _identify_caller(request)
-    check_out = CheckOut(id=random_uuid(), token=token, entity_id=entity_id)
+    username, (token_hash, entity_id) = account.passwords.given.username, _identify_caller(request)
+    check_out = CheckOut(id=random_uuid(), token=token_hash, entity_id=entity_id)
 
     def record_check_out(tx: Transaction) -> None:
         if ACCOUNTS.get(tx, hash_name(username)) != account:
             raise Unavailable("the account was modified concurrently")
         ACCOUNTS.put(tx, hash_name(username), account, replace(account, check_out=check_out))
 
-    ttl = min(filter(None, (request.get("ttl"), library.ttl)), default=0.0)
+    ttl = min(filter(None, (request.get("ttl"), library_set.ttl)), default=0.0)
     internal = {"set_name": name, "service_account_name": username, "check_out": check_out.id}
-    intent = engine.system.intend(request, Secret(CHECK_OUT.name, ttl=ttl, max_ttl=library.max_ttl, internal=internal))
+    intent = engine.system.intend(
+        request, Secret(CHECK_OUT.name, ttl=ttl, max_ttl=library_set.max_ttl, internal=internal)
+    )
     return await intent.settle(
         {"service_account_name": username, "password": account.passwords.given.password}, record_check_out
     )
@@ -66,12 +68,12 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
 
 async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: bool) -> Response | None:
     """Check in the named accounts or, without names, the only one that the caller may check in."""
-    library, accounts = _read_set(engine.view, SETS.key(request))
+    library_set, accounts = _read_set(engine.view, SETS.key(request))
     names = list(dict.fromkeys(request.get("service_account_names", ())))
     for username in names:
         if username not in accounts:
             raise BadRequest(f'"{username}" is not an account of this set')
-    is_any_caller_allowed = is_forced or library.disable_check_in_enforcement
+    is_any_caller_allowed = is_forced or library_set.disable_check_in_enforcement
     checked_in: dict[str, CheckOut] = {}
     for username in names or accounts:
         check_out = accounts[username].check_out
@@ -112,11 +114,11 @@ async def _revoke_lease(engine: LDAPSecretsEngine, request: Request) -> Response
 
 async def _renew_lease(engine: LDAPSecretsEngine, request: Request) -> Response:
     username = request.secret_data["service_account_name"]
-    library, accounts = _read_set(engine.view, request.secret_data["set_name"])
+    library_set, accounts = _read_set(engine.view, request.secret_data["set_name"])
     check_out = accounts[username].check_out if username in accounts else None
     if check_out is None or check_out.id != request.secret_data["check_out"]:
         raise BadRequest(f"{username} is already checked in, please call check-out to regain it")
-    return Response(secret=Secret(CHECK_OUT.name, ttl=library.ttl, max_ttl=library.max_ttl))
+    return Response(secret=Secret(CHECK_OUT.name, ttl=library_set.ttl, max_ttl=library_set.max_ttl))
 
 
 CHECK_OUT: Final = SecretType("checkout-creds", _revoke_lease, renew=_renew_lease, account_field="service_account_name")

@@ -34,14 +34,14 @@ USER_ATTRIBUTES: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "
 LENGTH_RANGE: Final = range(8, 257)
 """RACF's passwords have 8 characters, and Active Directory's at most 256."""
 
-_NEW_SERVER: Final = (
+_NEW_SERVER_MESSAGE: Final = (
     "url has a new server: provide bindpass too, because the stored one is never sent to another server"
 )
-_BOTH_ACCEPTED: Final = (
+_BOTH_ACCEPTED_WARNING: Final = (
     "the directory accepts the provided bindpass and the rotated password, so both are stored; "
     "the rotated one stays in use until the directory rejects it"
 )
-_ROTATED_PASSWORD_WORKS: Final = (
+_ROTATED_PASSWORD_WORKS_MESSAGE: Final = (
     "url has a new server, and the rotated password still works, so bindpass may be the previous one, which Active "
     "Directory accepts for an hour: set a new password twice in the directory and provide it with url, or delete "
     "the configuration first if this is another domain"
@@ -130,7 +130,7 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
     config = replace(config, settings=replace(updated, bindpass=""))
     has_new_server = before is not None and not config.servers <= before.servers
     if has_new_server and not updated.bindpass:
-        raise BadRequest(_NEW_SERVER)
+        raise BadRequest(_NEW_SERVER_MESSAGE)
     if has_new_server or (updated.bindpass and updated.bindpass != config.passwords.given.password):
         passwords = Passwords(given=Account(username=updated.binddn, password=updated.bindpass))
         return replace(
@@ -161,7 +161,7 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
                 "the directory rejects the provided bindpass, so the rotated password stays in use",
             )
         if await is_bind_accepted(config, config.bind_name, before.passwords.given.password, before.passwords.next):
-            return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED
+            return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED_WARNING
     # Another `binddn` may be another name of the same account, and a replica may not have the rotated password yet.
     return replace(config, fallback_password=before.passwords.next or before.passwords.given.password), ""
 
@@ -177,7 +177,7 @@ async def _check_password_for_new_server(before: Config, config: Config) -> None
     other_passwords = [password for password in before.bind_passwords if password != written_password]
     with suppress(SystemUnreachable):  # the former servers may have been shut down
         if before.schema == "ad" and await is_bind_accepted(before, before.bind_name, *other_passwords):
-            raise BadRequest(_ROTATED_PASSWORD_WORKS)
+            raise BadRequest(_ROTATED_PASSWORD_WORKS_MESSAGE)
 
 
 async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:

@@ -60,14 +60,16 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     on_begin = partial(reservation.acquire, engine)
     async with Creation(intent, undo=undo, on_begin=on_begin, on_drop=reservation.release) as creation:
         for record in plan.creation.records:
-            await creation.send(partial(_create, engine, record, reservation, password))
+            await creation.send(partial(_apply_creation_record, engine, record, reservation, password))
         new_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) in reservation.names])
     secret.internal.update(ldif=[plan.deletion.text], ids=ids | new_ids)
     dns = [record.dn for record in plan.creation.records]
     return await intent.settle({"username": username, "password": password, "distinguished_names": dns})
 
 
-async def _create(engine: LDAPSecretsEngine, record: ChangeRecord, reservation: Reservation, password: str) -> None:
+async def _apply_creation_record(
+    engine: LDAPSecretsEngine, record: ChangeRecord, reservation: Reservation, password: str
+) -> None:
     try:
         await apply_record(engine, "make", record, password)
     except ChangeRejected as error:

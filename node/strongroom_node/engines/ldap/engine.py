@@ -20,11 +20,11 @@ T = TypeVar("T")
 
 CONNECT_SECONDS_MAX: Final = 5.0
 RESPONSE_SECONDS_MAX: Final = 10.0
-"""Limits of the configured timeouts. A client is waiting, and a change must end before a failover completes."""
+"""Limits of the configured timeouts. A client is waiting, and a change must finish before a failover completes."""
 
 PASSWORD_CHARACTERS: Final = 64
 PASSWORD_ATTEMPTS_MAX: Final = 20
-"""Passwords that are generated from a policy in search of one that LDIF can hold."""
+"""Maximum number of attempts to generate a password from a policy that is valid in LDIF."""
 
 
 class ChangeRejected(BadRequest):
@@ -32,7 +32,7 @@ class ChangeRejected(BadRequest):
 
     def __init__(self, action: str, result: DirectoryErrorResult, secret: str = "") -> None:
         """Describe the result. `secret` is a password in the request, which the directory may quote."""
-        super().__init__(f"the directory refuses to {action}: {describe_result(result, secret)}")
+        super().__init__(f"the directory rejected the request to {action}: {describe_result(result, secret)}")
         self.result = result
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.auth.aws.arn import is_bound, is_bound_for_any_path, parse_arn
+from strongroom_node.auth.aws.arn import matches_bound_arn, matches_wildcard_for_any_path, parse_arn
 
 ACCOUNT = "arn:aws:iam::123456789012"
 
@@ -12,7 +12,7 @@ ACCOUNT = "arn:aws:iam::123456789012"
     [("role/web", True), ("role/we*", True), ("role/we", False), ("role/web2", False), ("role/web/*", False)],
 )
 def test_binding_matches_the_whole_arn_unless_it_ends_in_a_wildcard(bound, is_match):
-    assert is_bound(f"{ACCOUNT}:role/web", (f"{ACCOUNT}:user/ann", f"{ACCOUNT}:{bound}")) is is_match
+    assert matches_bound_arn(f"{ACCOUNT}:role/web", (f"{ACCOUNT}:user/ann", f"{ACCOUNT}:{bound}")) is is_match
 
 
 @pytest.mark.parametrize(
@@ -27,4 +27,4 @@ def test_binding_matches_the_whole_arn_unless_it_ends_in_a_wildcard(bound, is_ma
     ],
 )
 def test_principal_with_an_unknown_path_matches_only_wildcards_that_cover_every_path(bound, is_match):
-    assert is_bound_for_any_path(parse_arn(f"{ACCOUNT}:role/web"), (bound,)) is is_match
+    assert matches_wildcard_for_any_path(parse_arn(f"{ACCOUNT}:role/web"), (bound,)) is is_match

@@ -5,7 +5,7 @@ import json
 import pytest
 from support.servers.moto import ANYBODY, encoded, sign_login_request
 
-from strongroom_node.auth.aws.caller import STS, parse_signed_request
+from strongroom_node.auth.aws.caller import DEFAULT_STS_URL, parse_signed_request
 from strongroom_node.auth.aws.engine import ClientConfig
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import decode_base64
@@ -20,7 +20,7 @@ def decode_headers(signed):
 def test_forwarded_request_equals_the_signed_request():
     signed = sign_login_request(ANYBODY, **{ID: "vault.test"})
     sent = parse_signed_request(signed, ClientConfig(iam_server_id_header_value="vault.test"))
-    assert (sent.url, sent.body) == (STS, b"Action=GetCallerIdentity&Version=2011-06-15")
+    assert (sent.url, sent.body) == (DEFAULT_STS_URL, b"Action=GetCallerIdentity&Version=2011-06-15")
     assert sent.headers == {name.lower(): value for name, value in decode_headers(signed).items()}
 
 
@@ -100,7 +100,7 @@ def test_host_header_other_than_sts_is_rejected():
 
 def test_sts_endpoint_is_chosen_by_the_mount_config():
     signed = sign_login_request(ANYBODY, url="https://sts.eu-west-1.amazonaws.com/", region="eu-west-1")
-    assert parse_signed_request(signed, ClientConfig()).url == STS
+    assert parse_signed_request(signed, ClientConfig()).url == DEFAULT_STS_URL
     assert parse_signed_request(signed, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
     assert parse_signed_request(
         sign_login_request(ANYBODY, url="https://proxy.test/"), ClientConfig(sts_endpoint="https://proxy.test")

@@ -10,7 +10,7 @@ from cryptography import x509
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.auth.aws.documents import COMMERCIAL, load_certificate
+from strongroom_node.auth.aws.documents import COMMERCIAL_REGIONS_CERTIFICATE, load_certificate
 from strongroom_node.auth.aws.pkcs7 import is_signed_by, verify_signed_data
 
 RECORDED = json.loads((Path(__file__).parents[3] / "vectors" / "pkcs7.json").read_text())
@@ -51,6 +51,6 @@ def test_malformed_signed_data_is_rejected(data):
 
 
 def test_bundled_aws_certificate_has_a_valid_self_signature():
-    certificate = load_certificate(COMMERCIAL)
+    certificate = load_certificate(COMMERCIAL_REGIONS_CERTIFICATE)
     algorithm = certificate.signature_hash_algorithm
     assert is_signed_by(certificate, certificate.signature, certificate.tbs_certificate_bytes, algorithm)

@@ -3,11 +3,11 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.auth.azure.bindings import VIRTUAL_MACHINES, NamedResource, is_same_name, select_confirmed_fields
+from strongroom_node.auth.azure.bindings import VIRTUAL_MACHINES, ClaimedResource, is_same_name, select_confirmed_fields
 from strongroom_node.auth.azure.tenant import IdentityClaims
 
 NAMES = st.text("aA2_", min_size=1, max_size=2)
-MACHINES = st.tuples(NAMES, NAMES, NAMES).map(lambda names: NamedResource(*names))
+MACHINES = st.tuples(NAMES, NAMES, NAMES).map(lambda names: ClaimedResource(*names))
 
 
 @given(MACHINES, MACHINES, MACHINES)

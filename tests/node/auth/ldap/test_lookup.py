@@ -30,7 +30,7 @@ from strongroom_node.sdk.names.validation import encode_key_segment
 )
 def test_common_name_is_extracted_from_a_dn(text, name):
     assert extract_common_name(text) == name
-    assert extract_common_name(text, capitals_only=True) == (name if text.startswith("CN=") else text)
+    assert extract_common_name(text, uppercase_only=True) == (name if text.startswith("CN=") else text)
 
 
 def test_upndomain_rejects_qualified_usernames():

@@ -130,7 +130,7 @@ async def test_a_revocation_does_not_trust_a_replica_that_lacks_the_new_credenti
     await write_role_of_kind(mount, kind)
     lease = await mount.issue()
     azure.lag_seconds = 60
-    with pytest.raises(Unavailable, match="does not show the new credentials yet"):
+    with pytest.raises(Unavailable, match="have not replicated in Azure yet"):
         await mount.revoke(lease)
     await advance(mount.node, 60)
     await mount.revoke(lease)

@@ -19,7 +19,7 @@ from strongroom_node.auth.aws.engine import (
     STSRoleConfig,
     validate_account_number,
 )
-from strongroom_node.auth.aws.lists import INSTANCES, TAGS, TIDY, ListEntry, TidyConfig, put_entry
+from strongroom_node.auth.aws.lists import ACCESS_LIST, DENY_LIST, TIDY, ListEntry, TidyConfig, put_entry
 from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
@@ -48,8 +48,8 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration, the roles, and the lists of instances and denied role tags."""
     convert_config(mount, "config/client", CLIENT, _read_client)
     convert_config(mount, "config/identity", IDENTITY, _read_identity)
-    convert_config(mount, "config/tidy/identity-whitelist", TIDY[INSTANCES], _read_tidy)
-    convert_config(mount, "config/tidy/roletag-blacklist", TIDY[TAGS], _read_tidy)
+    convert_config(mount, "config/tidy/identity-whitelist", TIDY[ACCESS_LIST], _read_tidy)
+    convert_config(mount, "config/tidy/roletag-blacklist", TIDY[DENY_LIST], _read_tidy)
     convert_records(
         mount, "config/sts/", "config/sts/", "accounts", ACCOUNTS, _read_account, build_key=validate_account_number
     )
@@ -59,11 +59,11 @@ def convert(mount: SourceMount) -> None:
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
     # Without its entry, anyone with an instance's document could log in, and a denied tag would work again.
     for record in mount.scan("whitelist/identity/"):
-        with mount.item(f"{INSTANCES}/{record.name}", "instances", is_essential=True) as item:
-            put_entry(item.tx, INSTANCES, record.name, _read_list_entry(item.read_json(record)))
+        with mount.item(f"{ACCESS_LIST}/{record.name}", "instances", is_essential=True) as item:
+            put_entry(item.tx, ACCESS_LIST, record.name, _read_list_entry(item.read_json(record)))
     for record in mount.scan("blacklist/roletag/"):
-        with mount.item(TAGS, "denied_role_tags", is_essential=True) as item:
-            put_entry(item.tx, TAGS, decode_base64(record.name).decode(), _read_list_entry(item.read_json(record)))
+        with mount.item(DENY_LIST, "denied_role_tags", is_essential=True) as item:
+            put_entry(item.tx, DENY_LIST, decode_base64(record.name).decode(), _read_list_entry(item.read_json(record)))
     mount.discard("config/version")
 
 
@@ -134,7 +134,7 @@ def _read_bound(fields: JSONFields, name: str) -> tuple[str, ...]:
 
 
 def _read_instance_bounds(fields: JSONFields) -> dict[str, tuple[str, ...]]:
-    bounds = {name: values for name in roles.BOUNDS if (values := _read_bound(fields, name))}
+    bounds = {name: values for name in roles.INSTANCE_CONSTRAINTS if (values := _read_bound(fields, name))}
     if ":instance-profile/" in fields.text(_ROLE_ARN):  # the first releases had one field for both
         bounds[_PROFILE_ARN] = bounds.pop(_ROLE_ARN)
     if fields.integer("version") < _EXPLICIT_WILDCARDS_VERSION:
