@@ -60,8 +60,8 @@ class BatchScheduler:
             for job in current_jobs:
                 try:
                     next(job[1])
-                except StopIteration as end:
-                    job[0].set_result(end.value)
+                except StopIteration as stop:
+                    job[0].set_result(stop.value)
                 except BaseException as error:  # noqa: BLE001  -- passed to the caller, including library panics
                     job[0].set_exception(error)
                 else:
@@ -79,6 +79,6 @@ def run_unbatched(steps: Steps[T]) -> T:
     while True:
         try:
             next(steps)
-        except StopIteration as end:
-            result: T = end.value
+        except StopIteration as stop:
+            result: T = stop.value
             return result

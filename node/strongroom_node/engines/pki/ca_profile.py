@@ -35,7 +35,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList
 from strongroom_node.sdk.request import Request
 
 _LIMITS: Final[dict[str, Any]] = {"max_items": 128, "max_length": 16 << 10}
-"""Seven such lists stay below the number of attributes that a name may have."""
+"""With these limits, the seven subject fields together stay below `subjects.ATTRIBUTES_MAX`."""
 _SUBJECT_FIELDS: Final[dict[str, Field]] = {
     "organization": StringList("Organization (O) of the subject.", **_LIMITS),
     "ou": StringList("Organizational unit (OU) of the subject.", **_LIMITS),
@@ -94,19 +94,19 @@ def list_ca_warnings(request: Request, role: Role, approved: ApprovedRequest) ->
     return [*approved.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *uri_warnings[:1]]
 
 
-def choose_path_length(request: Request, issuer_limit: int | None = None, csr: CSR | None = None) -> int | None:
+def choose_path_length(request: Request, issuer_path_length: int | None = None, csr: CSR | None = None) -> int | None:
     """Return the path length constraint, or None for none. It is at most that of `csr`. Raises BadRequest."""
     requested = request.get("max_path_length")
-    if issuer_limit is not None and requested is not None and not 0 <= requested < issuer_limit:
+    if issuer_path_length is not None and requested is not None and not 0 <= requested < issuer_path_length:
         raise BadRequest(
             f"requested max_path_length {requested} is not allowed: the signing CA has a pathLenConstraint of "
-            f"{issuer_limit}, so the intermediate's pathLenConstraint must be a non-negative value less than "
-            f"{issuer_limit}"
+            f"{issuer_path_length}, so the intermediate's pathLenConstraint must be a non-negative value less than "
+            f"{issuer_path_length}"
         )
     from_csr = None if csr is None else decode_basic_constraints(csr.extensions)
     limits = (
         requested,
-        None if issuer_limit is None else issuer_limit - 1,
+        None if issuer_path_length is None else issuer_path_length - 1,
         from_csr.path_length if from_csr is not None and from_csr.is_ca else None,
     )
     return min((limit for limit in limits if limit is not None and limit >= 0), default=None)
@@ -117,32 +117,32 @@ def build_ca_template(
     role: Role,
     approved: ApprovedRequest,
     urls: CertificateURLs,
-    issuer_limit: int | None = None,
+    issuer_path_length: int | None = None,
     csr: CSR | None = None,
 ) -> tuple[CertificateTemplate, int | None]:
     """Build the contents of a CA certificate, and return its path length too. Raises BadRequest.
 
-    `issuer_limit` is the issuer's path length. The subject, extensions and constraints of `csr` are copied.
+    The subject, extensions and constraints of `csr` are copied.
     A thousand name constraints take 15 ms, so call this in a thread.
     """
-    contents = build_leaf_template(role, approved, urls, csr)
-    path_length = choose_path_length(request, issuer_limit, csr)
-    add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
+    template = build_leaf_template(role, approved, urls, csr)
+    path_length = choose_path_length(request, issuer_path_length, csr)
+    add_basic_constraints(template.extensions, BasicConstraints(is_ca=True, path_length=path_length))
     csr_usages = (None if csr is None else decode_key_usage(csr.extensions)) or frozenset()
     if "CertSign" not in csr_usages:
-        add_key_usage(contents.extensions, (csr_usages or parse_key_usage(role.key_usage)) | _CA_USAGES)
-    _add_name_constraints(contents.extensions, request, csr)
-    return contents, path_length
+        add_key_usage(template.extensions, (csr_usages or parse_key_usage(role.key_usage)) | _CA_USAGES)
+    _add_name_constraints(template.extensions, request, csr)
+    return template, path_length
 
 
 def build_csr_template(request: Request, role: Role, approved: ApprovedRequest) -> CertificateTemplate:
     """Build the subject and the requested extensions of an intermediate's CSR. Raises BadRequest."""
-    contents = build_leaf_template(role, approved, CertificateURLs())
+    template = build_leaf_template(role, approved, CertificateURLs())
     path_length = choose_path_length(request)
     if path_length is not None or request.get("add_basic_constraints", False):
-        add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
-    _add_name_constraints(contents.extensions, request, None)
-    return contents
+        add_basic_constraints(template.extensions, BasicConstraints(is_ca=True, path_length=path_length))
+    _add_name_constraints(template.extensions, request, None)
+    return template
 
 
 def _add_name_constraints(extensions: Extensions, request: Request, csr: CSR | None) -> None:
@@ -168,15 +168,15 @@ def add_subject_key_id(extensions: Extensions, text: str) -> None:
 
 
 def reuse_subject_encoding(
-    contents: CertificateTemplate, key: bytes, issuers: Iterable[ParsedCertificate], csr: CSR | None = None
+    template: CertificateTemplate, key: bytes, issuers: Iterable[ParsedCertificate], csr: CSR | None = None
 ) -> CertificateTemplate:
     """Reuse the encoding of the CA's existing subject if that has the same attributes.
 
     Verifiers match issuer names byte for byte. A renewed CA whose attributes changed their order or string type would
     no longer be the issuer of its certificates. `key` is the CA's public key, and `issuers` are those of the mount.
     """
-    subject = DistinguishedName(contents.subject)
+    subject = DistinguishedName(template.subject)
     candidates = [issuer.subject for issuer in issuers if issuer.key_info.der == key]
     candidates += [] if csr is None else [csr.subject]
     existing = next(filter(subject.has_same_attributes, candidates), subject)
-    return msgspec.structs.replace(contents, subject=existing.encoded)
+    return msgspec.structs.replace(template, subject=existing.encoded)

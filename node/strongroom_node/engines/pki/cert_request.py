@@ -93,7 +93,7 @@ def parse_certificate_request(
         times=ValidityRequest(
             int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""
         ),
-        key=None if csr is None else csr.kind,
+        key=None if csr is None else csr.key_spec,
         exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
         source=names.source,
         keeps_subject=is_verbatim,

@@ -15,18 +15,18 @@ SignatureChecks = dict[tuple[str, str], bool]
 
 def find_chains(
     issuers: Mapping[str, ParsedCertificate],
-    previous: Mapping[str, tuple[str, ...]] | None = None,
-    verified: SignatureChecks | None = None,
+    previous_chains: Mapping[str, tuple[str, ...]] | None = None,
+    signature_checks: SignatureChecks | None = None,
 ) -> dict[str, tuple[str, ...]]:
     """Return for each issuer the ids from the issuer itself up to its most distant ancestor.
 
     A cross-signed CA gives its children several possible parents: a self-signed one is preferred, then the one that
-    expires last. `previous` has the chains from before issuers were added or removed. They record which signatures
+    expires last. `previous_chains` are from before issuers were added or removed. They record which signatures
     were verified, so an issuer whose parent is still there is only verified against the new issuers.
-    `verified` is a cache that this function reads and fills.
+    `signature_checks` is a cache that this function reads and fills.
     """
-    previous = previous or {}
-    results = {} if verified is None else verified
+    previous_chains = previous_chains or {}
+    results = {} if signature_checks is None else signature_checks
 
     def verify(child: str, parent: str) -> bool:
         if (child, parent) not in results:
@@ -34,26 +34,26 @@ def find_chains(
         return results[child, parent]
 
     by_subject: dict[DistinguishedName, list[str]] = {}
-    for name in sorted(issuers, key=lambda name: _rank_issuer(issuers[name]))[::-1]:
-        by_subject.setdefault(issuers[name].subject, []).append(name)
+    for issuer_id in sorted(issuers, key=lambda issuer_id: _rank_issuer(issuers[issuer_id]))[::-1]:
+        by_subject.setdefault(issuers[issuer_id].subject, []).append(issuer_id)
     parents: dict[str, str | None] = {}
-    for name, certificate in issuers.items():
+    for issuer_id, certificate in issuers.items():
         if certificate.issuer == certificate.subject:
             continue
-        parent = next(iter(previous.get(name, ())[1:]), None)
+        parent = next(iter(previous_chains.get(issuer_id, ())[1:]), None)
         candidates = by_subject.get(certificate.issuer, [])
-        if name in previous and (parent is None or parent in issuers):
-            candidates = [other for other in candidates if other == parent or other not in previous]
-        parents[name] = next((other for other in candidates if other == parent or verify(name, other)), None)
-    return {name: _follow_parents(name, parents) for name in issuers}
+        if issuer_id in previous_chains and (parent is None or parent in issuers):
+            candidates = [other for other in candidates if other == parent or other not in previous_chains]
+        parents[issuer_id] = next((other for other in candidates if other == parent or verify(issuer_id, other)), None)
+    return {issuer_id: _follow_parents(issuer_id, parents) for issuer_id in issuers}
 
 
 def _rank_issuer(certificate: ParsedCertificate) -> tuple[bool, float]:
     return certificate.subject == certificate.issuer, certificate.not_valid_after_utc.timestamp()
 
 
-def _follow_parents(name: str, parents: Mapping[str, str | None]) -> tuple[str, ...]:
-    chain = [name]
+def _follow_parents(issuer_id: str, parents: Mapping[str, str | None]) -> tuple[str, ...]:
+    chain = [issuer_id]
     while len(chain) < CHAIN_LENGTH_MAX and (parent := parents.get(chain[-1])) is not None and parent not in chain:
         chain.append(parent)
     return tuple(chain)

@@ -8,7 +8,7 @@ from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 
-HEADER: Final = "Last-Modified"
+LAST_MODIFIED_HEADER: Final = "Last-Modified"
 
 STABLE_AFTER_SECONDS: Final = 10
 """A file that changed more recently gets no Last-Modified header.
@@ -35,13 +35,13 @@ def build_conditional_response(
     engine: PKIEngine, request: Request, version: object, build: Callable[[], EncodedResponse | Stream]
 ) -> Response:
     """Return the file from `build`, or 304 if the client's copy is current. Equal versions mean equal content."""
-    now, file_version = engine.now(), engine.files.get(request.relative)
+    now, file_version = engine.now(), engine.file_versions.get(request.relative)
     if file_version is None or file_version.version != version:
-        if len(engine.files) >= CACHE_ENTRIES_MAX:
-            engine.files.clear()
-        file_version = engine.files[request.relative] = FileVersion(version, now)
+        if len(engine.file_versions) >= CACHE_ENTRIES_MAX:
+            engine.file_versions.clear()
+        file_version = engine.file_versions[request.relative] = FileVersion(version, now)
     headers = (
-        {HEADER: formatdate(file_version.first_seen_at, usegmt=True)}
+        {LAST_MODIFIED_HEADER: formatdate(file_version.first_seen_at, usegmt=True)}
         if now - file_version.first_seen_at >= STABLE_AFTER_SECONDS
         else {}
     )

@@ -47,7 +47,7 @@ PART_BYTES_MAX: Final = 64 << 10
 
 PENDING_ENTRIES_MAX: Final = 2_000
 """Pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
-WEEKS_MAX: Final = 64
+WEEKS_PER_REBUILD_MAX: Final = 64
 """Weeks that one rebuild adds entries to. Each may rewrite a part, and a transaction is limited to 8 MiB."""
 DELTA_ENTRIES_MAX: Final = 15_000
 """A larger delta CRL would save nothing, so the complete CRL is rebuilt instead."""
@@ -55,7 +55,7 @@ DELTA_ENTRIES_MAX: Final = 15_000
 _PARTS_PER_YIELD: Final = 8
 """Parts that are read before yielding to other requests: 0.5 ms."""
 _CONFLICTS_MAX: Final = 10
-NO_SIGNER: Final = (
+NO_CRL_SIGNER_ERROR: Final = (
     "Issuer equivalency set with associated keys lacked an issuer with CRL Signing KeyUsage; refusing to rebuild CRL "
     "for this group of issuers"
 )
@@ -84,7 +84,7 @@ async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's delta CRL, or None if the CA has no CRL.
 
     Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
-    It is signed on first use and cached, so that revocations do not pay for it. That of an external key is stored with
+    It is signed on first use and cached, so that revocations do not sign it. With an external key it is stored with
     the complete CRL instead, so that it is served while the HSM is unreachable.
     """
     if not ca_id:
@@ -124,26 +124,28 @@ def _read_part(engine: PKIEngine, ca_id: str, key: str) -> bytes:
     return engine.view.get(f"{CRLS}{ca_id}/part/{key}") or b""
 
 
-def get_revocation_signer(engine: PKIEngine, name: str, usage: str) -> RevocationSigner:
+def get_revocation_signer(engine: PKIEngine, issuer_id: str, usage: str) -> RevocationSigner:
     """Return an issuer's signer for CRLs or OCSP responses. Raise BadRequest if it lacks the usage or its key."""
-    issuer = engine.get_issuer(name)
+    issuer = engine.get_issuer(issuer_id)
     algorithm = issuer.stored.revocation_signature_algorithm
-    return RevocationSigner(engine.get_signer(name, issuer, usage), ALGORITHMS.get(algorithm, RSASignatureOptions()))
+    return RevocationSigner(
+        engine.get_signer(issuer_id, issuer, usage), ALGORITHMS.get(algorithm, RSASignatureOptions())
+    )
 
 
 def find_revocation_signer(engine: PKIEngine, ca_id: str, usage: str = CRL_SIGNING) -> RevocationSigner | None:
     """Find a signer for `usage` among a CA's issuers, preferring the default issuer."""
     directory = engine.get_issuer_directory()
-    for name in sorted(directory.names, key=lambda name: name != directory.default):
-        issuer = engine.get_issuer(name)
+    for issuer_id in sorted(directory.names, key=lambda issuer_id: issuer_id != directory.default):
+        issuer = engine.get_issuer(issuer_id)
         if issuer.ca_id == ca_id and issuer.stored.key and usage in issuer.stored.usage:
-            return get_revocation_signer(engine, name, usage)
+            return get_revocation_signer(engine, issuer_id, usage)
     return None
 
 
 def map_cas_to_issuers(engine: PKIEngine) -> dict[str, LoadedIssuer]:
     """Map each CA whose key is in the mount to one of its issuers."""
-    issuers = (engine.get_issuer(name) for name in engine.get_issuer_directory().names)
+    issuers = (engine.get_issuer(issuer_id) for issuer_id in engine.get_issuer_directory().names)
     return {issuer.ca_id: issuer for issuer in issuers if issuer.stored.key}
 
 
@@ -157,7 +159,7 @@ async def publish_missing_crls(engine: PKIEngine, *key_ids: str) -> list[str]:
         is_missing = issuer.stored.key in key_ids and load_crl_head(engine, ca_id) is None
         if is_missing and find_revocation_signer(engine, ca_id) is not None:
             error = await catch_external_failure(engine, ca_id, publish_crl(engine, ca_id))
-            warnings += [f"The CA's first CRL follows as soon as its key can sign: {error}"] if error else []
+            warnings += [f"The CA's first CRL will be built as soon as its key can sign: {error}"] if error else []
     return warnings
 
 
@@ -187,7 +189,7 @@ async def publish_crl(engine: PKIEngine, ca_id: str) -> None:
     """Rebuild a CA's complete CRL and reset its delta CRL. Raise BadRequest if no issuer may sign it."""
     revocation_signer = find_revocation_signer(engine, ca_id)
     if revocation_signer is None:
-        raise BadRequest(f"{NO_SIGNER}: {ca_id}")
+        raise BadRequest(f"{NO_CRL_SIGNER_ERROR}: {ca_id}")
     conflicts = 0
     while not (is_complete := await _try_rebuild_crl(engine, ca_id, revocation_signer)):
         conflicts += is_complete is None
@@ -214,7 +216,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
         incremental_signer.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
         if index % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
-    incremental_signer.update(frame.after)
+    incremental_signer.update(frame.after_entries)
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
     header, trailer = encode_crl_envelope(frame, length, signature)
     head = CRLHead(
@@ -258,15 +260,19 @@ def _require_crl_issuer(tx: Transaction, revocation_signer: RevocationSigner, ca
     """Raise BadRequest if the CA's issuers were deleted, or lost the usage, while an HSM signed its CRL."""
     if not revocation_signer.signer.is_external:
         return
-    issuers = (load_issuer(tx, name) for name in load_directory(tx, ISSUER_DIRECTORY).names)
+    issuers = (load_issuer(tx, issuer_id) for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names)
     if not any(issuer.ca_id == ca_id and CRL_SIGNING in issuer.stored.usage for issuer in issuers):
-        raise BadRequest(f"{NO_SIGNER}: {ca_id}")
+        raise BadRequest(f"{NO_CRL_SIGNER_ERROR}: {ca_id}")
 
 
 def _select_first_weeks(names: list[str]) -> list[str]:
-    """Select the pending entries of the first `WEEKS_MAX` weeks. `names` is sorted by week."""
+    """Select the pending entries of the first `WEEKS_PER_REBUILD_MAX` weeks. `names` is sorted by week."""
     weeks = list(dict.fromkeys(name.partition("/")[0] for name in names))
-    return names if len(weeks) <= WEEKS_MAX else [name for name in names if name < weeks[WEEKS_MAX]]
+    return (
+        names
+        if len(weeks) <= WEEKS_PER_REBUILD_MAX
+        else [name for name in names if name < weeks[WEEKS_PER_REBUILD_MAX]]
+    )
 
 
 def _compute_next_crl_number(engine: PKIEngine, ca_id: str, head: CRLHead | None) -> int:
@@ -293,16 +299,16 @@ def _append_entries(
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
     changed_parts: dict[str, bytearray] = {}
-    last: dict[str, int] = {}
+    last_part_numbers: dict[str, int] = {}
     for key in sizes:
         week, _, number = key.partition("/")
-        last[week] = max(last.get(week, 0), int(number, 16))
+        last_part_numbers[week] = max(last_part_numbers.get(week, 0), int(number, 16))
     for name in selected:
         week = name.partition("/")[0]
-        key = f"{week}/{last.setdefault(week, 0):04x}"
+        key = f"{week}/{last_part_numbers.setdefault(week, 0):04x}"
         if sizes.get(key, 0) >= PART_BYTES_MAX:
-            last[week] += 1
-            key = f"{week}/{last[week]:04x}"
+            last_part_numbers[week] += 1
+            key = f"{week}/{last_part_numbers[week]:04x}"
         if key not in changed_parts:
             changed_parts[key] = bytearray(_read_part(engine, ca_id, key)[: sizes.get(key, 0)])
         changed_parts[key] += engine.view.get(f"{CRLS}{ca_id}/new/{name}") or b""
@@ -310,8 +316,8 @@ def _append_entries(
     return {key: bytes(content) for key, content in changed_parts.items()}, sizes
 
 
-def adopt_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Iterable[str]) -> None:
-    """Store a CRL that another server signed, on a store that nothing else uses.
+def import_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Iterable[str]) -> None:
+    """Store a CRL that Vault or OpenBao signed, during a takeover. The store must have no concurrent users.
 
     `pending_keys` yields the pending keys of its entries. They move to the parts now, because a rebuild takes only
     `PENDING_ENTRIES_MAX` entries, and the first CRLs would lack the others.
@@ -376,7 +382,7 @@ async def refresh_crls(engine: PKIEngine) -> float:
     """
     config, now = engine.get_crl_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
-    margin, due = min(grace, parse_duration(config.expiry) / 2), math.inf
+    rebuild_lead_seconds, due = min(grace, parse_duration(config.expiry) / 2), math.inf
     for ca_id in map_cas_to_issuers(engine):
         await asyncio.sleep(0)  # each CA scans all issuers
         if find_revocation_signer(engine, ca_id) is None:
@@ -384,16 +390,20 @@ async def refresh_crls(engine: PKIEngine) -> float:
         head, delta = load_crl_head(engine, ca_id), load_delta_crl(engine, ca_id)
         is_scheduled = config.auto_rebuild or config.disable
         has_pending_entries = not is_scheduled and bool(engine.view.walk(f"{CRLS}{ca_id}/new", limit=1))
-        if head is None or has_pending_entries or head.next_update - now < margin:
+        if head is None or has_pending_entries or head.next_update - now < rebuild_lead_seconds:
             await _rebuild_or_log(engine, ca_id, publish_crl(engine, ca_id))
             due = now
         elif not config.enable_delta:
-            due = min(due, head.next_update - margin)
+            due = min(due, head.next_update - rebuild_lead_seconds)
         elif delta is None or now - delta.this_update >= parse_duration(config.delta_rebuild_interval):
             await _rebuild_or_log(engine, ca_id, publish_delta_crl(engine, ca_id))
             due = now
         else:
-            due = min(due, head.next_update - margin, delta.this_update + parse_duration(config.delta_rebuild_interval))
+            due = min(
+                due,
+                head.next_update - rebuild_lead_seconds,
+                delta.this_update + parse_duration(config.delta_rebuild_interval),
+            )
     return due
 
 

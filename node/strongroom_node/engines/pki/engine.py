@@ -27,7 +27,7 @@ from strongroom_node.engines.pki.records import (
 )
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints, decode_subject_key_id
-from strongroom_node.engines.pki.x509.keypair import ExternalKey, SigningKey, load_private, load_public
+from strongroom_node.engines.pki.x509.keypair import ExternalKey, SigningKey, load_private_der, load_public_der
 from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints, decode_dns_constraints
 from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
 from strongroom_node.engines.pki.x509.validity import ValidityLimits
@@ -60,9 +60,9 @@ OCSP_SIGNATURES_MAX: Final = 4
 
 ISSUING: Final = "issuing-certificates"
 CRL_SIGNING: Final = "crl-signing"
-_NO_DIRECTORY: Final = NameDirectory()
+_EMPTY_DIRECTORY: Final = NameDirectory()
 _NO_URLS: Final = CertificateURLs()
-_NO_CLUSTER: Final = ClusterURLs()
+_NO_CLUSTER_URLS: Final = ClusterURLs()
 DEFAULT_CRL_CONFIG: Final = CRLConfig(max_crl_entries=100_000)
 """Vault's defaults. The record's own default of `max_crl_entries` is part of the stored format."""
 
@@ -77,8 +77,8 @@ class LoadedKey:
     def signing_key(self) -> SigningKey:
         """Return the private key, or the external key that takes its place."""
         if self.stored.external_key_ref:
-            return ExternalKey(self.stored.external_key_ref, load_public(self.stored.public))
-        return load_private(self.stored.private)
+            return ExternalKey(self.stored.external_key_ref, load_public_der(self.stored.public))
+        return load_private_der(self.stored.private)
 
 
 class LoadedIssuer:
@@ -157,7 +157,7 @@ class PKIEngine(Engine):
         """Initialize the caches, and the locks that let concurrent revocations share one CRL rebuild."""
         super().__init__(context)
         self.publish_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """By CA, so that one whose HSM is slow does not delay the revocations of another."""
+        """One lock per CA, so that a slow HSM of one CA does not delay the revocations of another."""
         self.ocsp_slots = asyncio.Semaphore(OCSP_SIGNATURES_MAX)
         self.ocsp_waiters = 0
         self.batch_scheduler = BatchScheduler()
@@ -165,7 +165,7 @@ class PKIEngine(Engine):
         """Cached OCSP responses by request, each with the inputs that it was built from."""
         self.empty_deltas: dict[str, tuple[CRLHead, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
-        self.files: dict[str, Any] = {}
+        self.file_versions: dict[str, Any] = {}
         """The version of each public file by path, and when this node first saw it; see `conditional.py`."""
 
     def now(self) -> int:
@@ -187,13 +187,13 @@ class PKIEngine(Engine):
         """Return the directory of the mount's issuers."""
         return load_directory(self.view, ISSUER_DIRECTORY)
 
-    def get_issuer(self, name: str) -> LoadedIssuer:
+    def get_issuer(self, issuer_id: str) -> LoadedIssuer:
         """Return the issuer with this ID. Raise BadRequest if it has since been deleted."""
-        return load_issuer(self.view, name)
+        return load_issuer(self.view, issuer_id)
 
     def get_chain(self, issuer: LoadedIssuer) -> list[LoadedIssuer]:
         """Return an issuer's chain, from the issuer itself up to the root if the mount has it."""
-        return [self.get_issuer(name) for name in issuer.stored.effective_chain]
+        return [self.get_issuer(issuer_id) for issuer_id in issuer.stored.effective_chain]
 
     def find_issuer(self, reference: str) -> str:
         """Resolve an issuer reference to its ID. Raises BadRequest."""
@@ -206,15 +206,15 @@ class PKIEngine(Engine):
         except BadRequest as error:
             raise BadRequestAs500(*error.messages) from None
 
-    def get_signer(self, name: str, issuer: LoadedIssuer, usage: str) -> CASigner:
+    def get_signer(self, issuer_id: str, issuer: LoadedIssuer, usage: str) -> CASigner:
         """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
-            raise BadRequest(f"issuer {name} may not be used for {usage}; see its `usage`")
+            raise BadRequest(f"issuer {issuer_id} may not be used for {usage}; see its `usage`")
         key = self.view.get_checked(KEYS + issuer.stored.key, LoadedKey) if issuer.stored.key else None
         if key is None:
             raise BadRequest(
                 "could not fetch the CA certificate (was one set?): unable to fetch corresponding key for issuer "
-                f"{name}; unable to use this issuer for signing"
+                f"{issuer_id}; unable to use this issuer for signing"
             )
         return issuer.get_signer(key.signing_key)
 
@@ -235,7 +235,7 @@ class PKIEngine(Engine):
 
     def get_cluster_config(self) -> ClusterURLs:
         """Return the mount's external URLs."""
-        return CLUSTER.get(self.view) or _NO_CLUSTER
+        return CLUSTER.get(self.view) or _NO_CLUSTER_URLS
 
     def run_steps(self, key: object, steps: Steps[T]) -> Awaitable[T]:
         """Run steps that use a key: in a thread for a slow key, otherwise interleaved with those of other requests.
@@ -256,8 +256,8 @@ class PKIEngine(Engine):
         while True:
             try:
                 request = steps.send(signature)
-            except StopIteration as end:
-                result: T = end.value
+            except StopIteration as stop:
+                result: T = stop.value
                 return result
             signature = None
             if request is not None:
@@ -282,14 +282,14 @@ class PKIEngine(Engine):
 
 def load_directory(store: StorageView | Transaction, path: str) -> NameDirectory:
     """Read the directory of issuers or keys from a view or a transaction."""
-    return store.get_checked(path, records.decode_directory) or _NO_DIRECTORY
+    return store.get_checked(path, records.decode_directory) or _EMPTY_DIRECTORY
 
 
-def load_issuer(store: StorageView | Transaction, name: str) -> LoadedIssuer:
+def load_issuer(store: StorageView | Transaction, issuer_id: str) -> LoadedIssuer:
     """Load the issuer with this ID. Raises BadRequest."""
-    issuer = store.get_checked(ISSUERS + name, LoadedIssuer)
+    issuer = store.get_checked(ISSUERS + issuer_id, LoadedIssuer)
     if issuer is None:
-        raise BadRequest(f"unable to find PKI issuer for reference: {name}")
+        raise BadRequest(f"unable to find PKI issuer for reference: {issuer_id}")
     return issuer
 
 

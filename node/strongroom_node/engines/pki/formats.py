@@ -75,9 +75,9 @@ def strip_pem_armor(text: str) -> str:
     return "".join(text.splitlines()[1:-1])
 
 
-def add_private_key(data: dict[str, Any], block: Block, kind: str, output_format: str) -> None:
+def add_private_key(data: dict[str, Any], block: Block, key_type: str, output_format: str) -> None:
     """Add a private key to the response data, and also to the start of a PEM bundle."""
     data["private_key"] = encode_base64(block.der) if output_format == "der" else encode_pem(*block)
-    data["private_key_type"] = kind
+    data["private_key_type"] = key_type
     if output_format == "pem_bundle":
         data["certificate"] = f"{data['private_key']}\n{data['certificate']}"

@@ -8,7 +8,7 @@ from strongroom_node.sdk.request import Request
 
 
 def list_ignored_setting_warnings(request: Request, stored: msgspec.Struct, reasons: Mapping[str, str]) -> list[str]:
-    """Return a warning for each setting in `reasons` that the request has set to other than the record's default."""
+    """Return a warning for each setting in `reasons` that the request sets to a non-default value."""
     return [
         f"{field.name} has no effect: {reasons[field.name]}"
         for field in msgspec.structs.fields(stored)

@@ -50,10 +50,10 @@ def build_name_prefix(name: str) -> str:
 
 
 def build_storage_entries(
-    issued: IssuedCertificate, issuer: str, names: Iterable[str], role: str = "", requester: str = ""
+    issued: IssuedCertificate, issuer_id: str, names: Iterable[str], role: str = "", requester: str = ""
 ) -> StorageEntries:
     """Build a certificate's record and its index entries, including one for each of `names`."""
-    stored = records.StoredCertificate(certificate=issued.der, issuer=issuer, role=role, requester=requester)
+    stored = records.StoredCertificate(certificate=issued.der, issuer=issuer_id, role=role, requester=requester)
     serial = format_serial_key(issued.serial)
     return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(
         build_index_keys(issued.not_after, serial, names), b""

@@ -28,24 +28,24 @@ from strongroom_storage.view import StorageView
 
 
 class SigningIssuer(msgspec.Struct, frozen=True):
-    """A snapshot of an issuer that may sign certificates, with its signer, chain and URLs. `name` is its ID."""
+    """A snapshot of an issuer that may sign certificates, with its signer, chain and URLs."""
 
-    name: str
+    issuer_id: str = msgspec.field(name="name")
     issuer: LoadedIssuer
     signer: CASigner
     chain: list[LoadedIssuer] = msgspec.field(name="way")
     """The issuer's CA chain, from the issuer itself to its root."""
-    addresses: CertificateURLs
+    urls: CertificateURLs = msgspec.field(name="addresses")
     """The AIA, CRL and OCSP URLs, with their templates expanded."""
     now: int
 
 
 def resolve_signing_issuer(engine: PKIEngine, reference: str) -> SigningIssuer:
     """Resolve an issuer reference for signing. Raise BadRequest if it is unknown or cannot issue certificates."""
-    name = engine.find_issuer(reference)
-    issuer = engine.get_issuer(name)
-    signer, urls = engine.get_signer(name, issuer, ISSUING), resolve_issuer_urls(engine, name, issuer)
-    return SigningIssuer(name, issuer, signer, engine.get_chain(issuer), urls, engine.now())
+    issuer_id = engine.find_issuer(reference)
+    issuer = engine.get_issuer(issuer_id)
+    signer, urls = engine.get_signer(issuer_id, issuer, ISSUING), resolve_issuer_urls(engine, issuer_id, issuer)
+    return SigningIssuer(issuer_id, issuer, signer, engine.get_chain(issuer), urls, engine.now())
 
 
 async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "default") -> SigningIssuer:
@@ -79,40 +79,40 @@ def sign_certificate(
     signing_issuer: SigningIssuer,
     role: Role,
     approved: ApprovedRequest,
-    key: bytes,
-    names: tuple[str, str],
-    verbatim: CSR | None = None,
+    public_key: bytes,
+    role_and_requester: tuple[str, str],
+    verbatim_csr: CSR | None = None,
 ) -> Steps[tuple[IssuedCertificate, Write | None]]:
     """Sign an approved certificate for a DER public key, and return it with a function that stores it.
 
     The function is None if the role sets `no_store`. A caller that also stores a lease must do so in the same
     transaction; otherwise a crash could leave a certificate without its lease.
 
-    `names` holds the names of the role and the requester. `verbatim` is a CSR whose subject and extensions are copied.
+    The subject and extensions of `verbatim_csr` are copied.
     """
-    contents = build_leaf_template(role, approved, signing_issuer.addresses, verbatim)
+    template = build_leaf_template(role, approved, signing_issuer.urls, verbatim_csr)
     yield None
     options = RSASignatureOptions(role.signature_bits, role.use_pss)
     issued = yield from signing_issuer.signer.sign_certificate(
-        contents, generate_serial(signing_issuer.now), key, options
+        template, generate_serial(signing_issuer.now), public_key, options
     )
     if role.no_store:
         return issued, None
     index_names = (
         normalize_index_names(approved.hosts, approved.addresses)
-        if verbatim is None
+        if verbatim_csr is None
         else extract_indexed_names(ParsedCertificate(issued.der))
     )
-    entries = build_storage_entries(issued, signing_issuer.name, index_names, *names)
+    entries = build_storage_entries(issued, signing_issuer.issuer_id, index_names, *role_and_requester)
 
     def store(tx: Transaction) -> None:
-        require_unrevoked_issuer(tx, signing_issuer.name)
+        require_unrevoked_issuer(tx, signing_issuer.issuer_id)
         put_certificate(tx, entries)
 
     return issued, store
 
 
-def require_unrevoked_issuer(store: StorageView | Transaction, issuer: str) -> None:
+def require_unrevoked_issuer(store: StorageView | Transaction, issuer_id: str) -> None:
     """Raise BadRequest if the issuer was revoked between signing a certificate and storing or returning it."""
-    if ISSUING not in load_issuer(store, issuer).stored.usage:
+    if ISSUING not in load_issuer(store, issuer_id).stored.usage:
         raise BadRequest("the issuer was revoked during the request; nothing was issued")

@@ -25,7 +25,7 @@ from strongroom_node.engines.pki.records import USAGES, CAKey, Issuer, NameDirec
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_key_usage
 from strongroom_node.engines.pki.x509.keypair import (
-    PSS_ONLY,
+    PSS_ONLY_ERROR,
     ExternalKey,
     SigningKey,
     encode_private_der,
@@ -38,7 +38,7 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 _KIND_NAMES: Final = {KEY_DIRECTORY: "key", ISSUER_DIRECTORY: "issuer"}
-NO_CRL_SIGN: Final = (
+NO_CRL_SIGN_WARNING: Final = (
     "The certificate of issuer {} lacks the key usage cRLSign, so clients reject any CRL that it signs. Use OCSP to "
     "publish its revocations, or have the certificate reissued with cRLSign."
 )
@@ -127,7 +127,7 @@ def add_keys(tx: Transaction, keys: Sequence[SigningKey], name: str = "") -> dic
 
 
 def _update_external_reference(tx: Transaction, key_id: str, record: CAKey) -> None:
-    """Follow an external key to its new reference. A key never moves silently between an HSM and the mount."""
+    """Store the new reference of an external key. A key never moves silently between an HSM and the mount."""
     stored = records.decode_key(tx.get(KEYS + key_id) or b"")
     if bool(stored.external_key_ref) != bool(record.external_key_ref):
         form = "an external key" if stored.external_key_ref else "a private key"
@@ -149,7 +149,7 @@ def _load_issuers(store: StorageView | Transaction) -> dict[str, LoadedIssuer]:
 def _check_can_sign(certificate: ParsedCertificate) -> None:
     """Reject a CA whose signatures clients would not verify. Without its key it may still be part of a chain."""
     if certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
-        raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY}")
+        raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY_ERROR}")
 
 
 def _update_default(tx: Transaction, signing_ids: Sequence[str], *, are_new: bool) -> None:
@@ -178,13 +178,14 @@ def add_issuer(
 def add_issuers(
     tx: Transaction,
     certificates: Mapping[str, ParsedCertificate],
-    verified: SignatureChecks,
+    signature_checks: SignatureChecks,
     name: str = "",
     algorithm: str = "",
 ) -> dict[str, bool]:
     """Store certificates as issuers and update all chains once. Return for each issuer's id whether it is new.
 
-    `certificates` are keyed by the id that each gets if it is new. `verified` comes from `precompute_chain_signatures`.
+    `certificates` are keyed by the id that each gets if it is new.
+    `signature_checks` comes from `precompute_chain_signatures`.
     """
     is_new, key_ids, signing_ids = _match_existing(_load_issuers(tx), certificates), _index_keys(tx), []
     added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
@@ -205,7 +206,7 @@ def add_issuers(
         )
         put_issuer(tx, issuer_id, issuer)
     _update_default(tx, signing_ids, are_new=True)
-    update_chains(tx, verified)
+    update_chains(tx, signature_checks)
     return is_new
 
 
@@ -232,7 +233,7 @@ def has_crl_sign(certificate: ParsedCertificate) -> bool:
 def list_crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[str]:
     """Return a warning for each issuer that has one of these keys and cannot sign valid CRLs."""
     return [
-        NO_CRL_SIGN.format(issuer_id)
+        NO_CRL_SIGN_WARNING.format(issuer_id)
         for issuer_id, issuer in _load_issuers(engine.view).items()
         if issuer.stored.key and issuer.stored.key in key_ids and not has_crl_sign(issuer.certificate)
     ]
@@ -248,16 +249,16 @@ async def precompute_chain_signatures(
     issuers = {key: issuer for key, issuer in _load_issuers(engine.view).items() if key not in removed}
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
     certificates |= {key: added[key] for key, is_new in _match_existing(issuers, added).items() if is_new}
-    verified: SignatureChecks = {}
-    await engine.system.run_long(find_chains, certificates, _collect_stored_chains(issuers), verified)
-    return verified
+    signature_checks: SignatureChecks = {}
+    await engine.system.run_long(find_chains, certificates, _collect_stored_chains(issuers), signature_checks)
+    return signature_checks
 
 
-def update_chains(tx: Transaction, verified: SignatureChecks) -> None:
+def update_chains(tx: Transaction, signature_checks: SignatureChecks) -> None:
     """Update the chains of all issuers after some were added or removed."""
     issuers = _load_issuers(tx)
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
-    for issuer_id, chain in find_chains(certificates, _collect_stored_chains(issuers), verified).items():
+    for issuer_id, chain in find_chains(certificates, _collect_stored_chains(issuers), signature_checks).items():
         stored = issuers[issuer_id].stored
         if stored.chain != chain:
             put_issuer(tx, issuer_id, msgspec.structs.replace(stored, chain=chain))
@@ -268,6 +269,6 @@ def _collect_stored_chains(issuers: Mapping[str, LoadedIssuer]) -> dict[str, tup
     return {issuer_id: issuer.stored.chain for issuer_id, issuer in issuers.items() if issuer.stored.chain}
 
 
-def put_issuer(tx: Transaction, name: str, issuer: Issuer) -> None:
+def put_issuer(tx: Transaction, issuer_id: str, issuer: Issuer) -> None:
     """Write an issuer's record."""
-    tx.put(ISSUERS + name, records.encode(issuer))
+    tx.put(ISSUERS + issuer_id, records.encode(issuer))

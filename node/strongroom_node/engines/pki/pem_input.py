@@ -16,7 +16,7 @@ CERTIFICATE_LABELS: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFI
 CRL_LABELS: Final = ("X509 CRL", "CRL")
 
 _PEM_CHARACTERS_MIN: Final = 75
-"""Vault's bound: the first and last line of PEM alone have 54."""
+"""Vault's minimum. The BEGIN and END lines alone have 54 characters."""
 _FILE_NAME: Final = re.compile(r"[\w.~/\\: -]{1,255}\.[A-Za-z][A-Za-z0-9]{1,3}|(?:\.{0,2}|~)(?:/[\w.-]{1,32}){1,8}")
 
 
@@ -62,16 +62,16 @@ def select_block(text: str, field: str, labels: Collection[str], error: str) -> 
     return block
 
 
-def require_pem_field(request: Request, field: str, kind: str) -> str:
+def require_pem_field(request: Request, field: str, description: str) -> str:
     """Return a field that must hold PEM. Raises BadRequest if it obviously does not."""
     text = str(request.get(field, ""))
     if len(text) < _PEM_CHARACTERS_MIN:
         cause = [explain_missing_pem(text, field)] if text else []
         raise BadRequest(
-            f"provided {kind} was too short; perhaps a path was passed to the API rather than the contents of a PEM "
-            "file",
+            f"provided {description} was too short; perhaps a path was passed to the API rather than the contents of "
+            "a PEM file",
             *cause,
         )
     if "-----BEGIN " not in text:
-        raise BadRequest(f"provided {kind} contains no PEM block: {explain_missing_pem(text, field)}")
+        raise BadRequest(f"provided {description} contains no PEM block: {explain_missing_pem(text, field)}")
     return text

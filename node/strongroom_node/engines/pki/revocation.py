@@ -15,7 +15,7 @@ from strongroom_node.engines.pki.crl_publisher import (
 )
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN, has_crl_sign
+from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_crl_sign
 from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
@@ -35,7 +35,9 @@ SERIAL_CONFLICT: Final = (
     "stores one revocation per serial number: this one is not revoked; import its issuer into a "
     "separate mount"
 )
-_NO_CRL: Final = "The certificate is revoked, and OCSP reports that, but no issuer of its CA may sign a CRL."
+_NO_CRL_SIGNER_WARNING: Final = (
+    "The certificate is revoked, and OCSP reports that, but no issuer of its CA may sign a CRL."
+)
 
 
 class IssuerMissing(BadRequest):
@@ -54,11 +56,11 @@ def find_stored_certificate(engine: PKIEngine, serial: int) -> tuple[ParsedCerti
 
 async def find_signing_issuer(engine: PKIEngine, certificate: ParsedCertificate) -> str:
     """Return the id of the issuer that signed a certificate. Raises IssuerMissing if the mount has none."""
-    issuers = {name: engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}
+    issuers = {issuer_id: engine.get_issuer(issuer_id).certificate for issuer_id in engine.get_issuer_directory().names}
     # In a thread, because all issuers of a mount may have the same subject.
-    signers = (name for name, issuer in issuers.items() if certificate.is_signed_by(issuer))
-    if name := await engine.system.run_blocking(next, signers, ""):
-        return str(name)
+    signers = (issuer_id for issuer_id, issuer in issuers.items() if certificate.is_signed_by(issuer))
+    if issuer_id := await engine.system.run_blocking(next, signers, ""):
+        return str(issuer_id)
     raise IssuerMissing(
         "unable to verify signature on presented cert from any present issuer in this mount; certificates from "
         "previous CAs will need to have their issuing CA and key re-imported if revocation is necessary"
@@ -66,19 +68,21 @@ async def find_signing_issuer(engine: PKIEngine, certificate: ParsedCertificate)
 
 
 async def revoke_certificate(
-    engine: PKIEngine, certificate: ParsedCertificate, issuer: str, reason: int = 0
+    engine: PKIEngine, certificate: ParsedCertificate, issuer_id: str, reason: int = 0
 ) -> Response | None:
     """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
     serial, config, now = format_serial_key(certificate.serial_number), engine.get_crl_config(), engine.now()
     not_after = int(certificate.not_valid_after_utc.timestamp())
     # A deleted issuer's certificates are revoked by another issuer of the same CA.
     signer_id = (
-        issuer if issuer in engine.get_issuer_directory().names else await find_signing_issuer(engine, certificate)
+        issuer_id
+        if issuer_id in engine.get_issuer_directory().names
+        else await find_signing_issuer(engine, certificate)
     )
     signer = engine.get_issuer(signer_id)
     if certificate in {engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}:
         raise BadRequest(
-            f"adding issuer (id: {issuer}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
+            f"adding issuer (id: {issuer_id}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
         )
     with engine.view.transaction() as tx:
         revocation = tx.get_checked(REVOKED + serial, records.decode_revoked)
@@ -86,14 +90,14 @@ async def revoke_certificate(
             if not_after < now and not config.allow_expired_cert_revocation:
                 return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
             revocation = RevocationRecord(
-                ca_id=signer.ca_id, time=now, not_after=not_after, issuer=issuer, reason=reason
+                ca_id=signer.ca_id, time=now, not_after=not_after, issuer=issuer_id, reason=reason
             )
             record_revocation(tx, certificate.serial_number, revocation)
             if tx.get(CERTIFICATES + serial) is None:
                 put_certificate(
                     tx,
                     build_storage_entries(
-                        to_issued_certificate(certificate), issuer, extract_indexed_names(certificate)
+                        to_issued_certificate(certificate), issuer_id, extract_indexed_names(certificate)
                     ),
                 )
         elif not revocation.ca_id and find_stored_certificate(engine, certificate.serial_number) == (
@@ -108,7 +112,7 @@ async def revoke_certificate(
     response = Response(data={**describe_revocation(revocation), "state": "revoked"})
     response.warnings += await ensure_on_crl(engine, signer.ca_id, not_after, serial)
     if not has_crl_sign(signer.certificate):
-        response.warn(NO_CRL_SIGN.format(signer_id))
+        response.warn(NO_CRL_SIGN_WARNING.format(signer_id))
     return response
 
 
@@ -131,7 +135,7 @@ async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: s
     if engine.get_crl_config().auto_rebuild or not engine.view.index_of(key):
         return []
     if find_revocation_signer(engine, ca_id) is None:
-        return [_NO_CRL]
+        return [_NO_CRL_SIGNER_WARNING]
     error = await catch_external_failure(engine, ca_id, publish_if_pending(engine, ca_id, key))
     return (
         [] if error is None else [f"The certificate is revoked, and the CRL will list it once its key signs: {error}"]

@@ -54,11 +54,11 @@ _INLINE_COMPARISONS_MAX: Final = 500
 _INLINE_IDNA_CHARACTERS_MAX: Final = 128
 """Characters whose conversion to Punycode takes about a millisecond."""
 
-_LOCAL: Final = ("localhost", "localdomain")
-_LOCAL_SUFFIXES: Final = tuple(f".{domain}" for domain in _LOCAL)
+_LOCALHOST_DOMAINS: Final = ("localhost", "localdomain")
+_LOCALHOST_SUFFIXES: Final = tuple(f".{domain}" for domain in _LOCALHOST_DOMAINS)
 
 
-_TOO_MANY: Final = RuleViolation(
+_TOO_MANY_NAMES: Final = RuleViolation(
     f"a certificate can have at most {NAMES_MAX} names",
     f"the names can have at most {REQUEST_CHARACTERS_MAX} characters in total",
 )
@@ -67,8 +67,10 @@ _NO_COMMON_NAME: Final = RuleViolation(
     'unless "require_cn" is set to false',
     "require_cn: there is no common name",
 )
-_TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
-_NO_MAILBOX: Final = "an email address must be an ASCII mailbox, such as ann@example.com (RFC 5280, section 4.2.1.6)"
+_COMMON_NAME_TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
+_INVALID_MAILBOX: Final = (
+    "an email address must be an ASCII mailbox, such as ann@example.com (RFC 5280, section 4.2.1.6)"
+)
 _DEFAULT_VALIDITY: Final = ValidityRequest()
 
 
@@ -104,28 +106,28 @@ def evaluate_request(
     The role's templates must already be expanded. `display_name` is the display name of the caller's token.
     """
     if _exceeds_name_limits(request):
-        return (_TOO_MANY,)
+        return (_TOO_MANY_NAMES,)
     rules_by_name: dict[str, str] = {}
 
-    def find_rule(name: str) -> str:
+    def find_violation(name: str) -> str:
         if name not in rules_by_name:  # the common name is often a host too
             rules_by_name[name] = find_violated_rule(role, name, display_name)
         return rules_by_name[name]
 
-    candidate, warnings, malformed = _classify_names(role, request, find_rule)
+    candidate, warnings, malformed = _classify_names(role, request, find_violation)
     # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
     violations = [] if request.key is None else list(_find_key_violations(role, request.key))
     if not request.common_name and role.require_cn:
         violations.append(_NO_COMMON_NAME)
     violations += malformed
     if request.common_name:
-        violations += _find_common_name_violations(role, request.common_name, find_rule)
+        violations += _find_common_name_violations(role, request.common_name, find_violation)
     if request.serial_number:
         violations += _find_serial_number_violations(role, request.serial_number)
-    violations += _find_name_violations("subject alternate name", candidate.hosts, find_rule)
+    violations += _find_name_violations("subject alternate name", candidate.hosts, find_violation)
     if candidate.emails or request.other_sans or candidate.addresses or request.uris:
         violations += _find_name_violations(
-            "email address", candidate.emails, lambda name: find_rule(name) or _check_mailbox(name)
+            "email address", candidate.emails, lambda name: find_violation(name) or _check_mailbox(name)
         )
         violations += _find_other_san_violations(role, request.other_sans)
         violations += _find_ip_san_violations(role, candidate.addresses, request.source)
@@ -177,34 +179,38 @@ def _exceeds_name_limits(request: CertificateRequest) -> bool:
 
 
 def _classify_names(
-    role: Role, request: CertificateRequest, find_rule: Callable[[str], str]
+    role: Role, request: CertificateRequest, find_violation: Callable[[str], str]
 ) -> tuple[ApprovedRequest, list[str], list[RuleViolation]]:
     """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
     warnings: list[str] = []
     violations: list[RuleViolation] = []
     hosts, emails, addresses = [], [], [canonicalize_ip_address(text) or text for text in request.addresses]
-    common = [(request.common_name, True)] if request.common_name and not request.exclude_common_name else []
+    common_names = [(request.common_name, True)] if request.common_name and not request.exclude_common_name else []
     candidates = [(name, False) for name in request.names]
-    for name, is_common in [*candidates, *common] if request.source == "CSR" else [*common, *candidates]:
+    for name, is_common_name in (
+        [*candidates, *common_names] if request.source == "CSR" else [*common_names, *candidates]
+    ):
         if "@" in name:
-            is_free_text = is_common and role.cn_validations == ("disabled",) and " " in name
+            is_free_text = is_common_name and role.cn_validations == ("disabled",) and " " in name
             if not is_free_text:
                 emails.append(name)
-        elif is_common and (address := canonicalize_ip_address(name)):
+        elif is_common_name and (address := canonicalize_ip_address(name)):
             addresses.append(address)
-        elif not is_common and request.source == "CSR":
+        elif not is_common_name and request.source == "CSR":
             hosts.append(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
                 hosts.append(
-                    _convert_common_name(role, name, find_rule) if is_common else _convert_to_dns_san(role, name)
+                    _convert_common_name(role, name, find_violation)
+                    if is_common_name
+                    else _convert_to_dns_san(role, name)
                 )
             except IssuanceRejected as error:
                 violations.append(error.violation)
     common_name = request.common_name
     if not request.keeps_subject:
         if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
-            warnings.append(f"{_TOO_LONG}, so it appears only in the SANs")
+            warnings.append(f"{_COMMON_NAME_TOO_LONG}, so it appears only in the SANs")
             common_name = ""
         if request.unsupported:
             types = ", ".join(request.unsupported)
@@ -241,8 +247,8 @@ def _convert_to_dns_san(role: Role, name: str) -> str:
     )
 
 
-def _convert_common_name(role: Role, name: str, find_rule: Callable[[str], str]) -> str:
-    """Return the DNS SAN for a common name, or "" if it names a person or a thing. Raises IssuanceRejected."""
+def _convert_common_name(role: Role, name: str, find_violation: Callable[[str], str]) -> str:
+    """Return the DNS SAN for a common name, or "" if it is not a host name. Raises IssuanceRejected."""
     if " " in name:
         return ""
     try:
@@ -254,12 +260,12 @@ def _convert_common_name(role: Role, name: str, find_rule: Callable[[str], str])
     if is_host(host):
         return host
     # `svc_backup` may be a user name, so it must not fail a role that validates SANs but not common names.
-    is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not find_rule(host)
+    is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not find_violation(host)
     return host if is_san else ""
 
 
 def _check_mailbox(name: str) -> str:
-    return "" if is_mailbox(name) else f"{_NO_MAILBOX}: {name}"
+    return "" if is_mailbox(name) else f"{_INVALID_MAILBOX}: {name}"
 
 
 # --- individual rules
@@ -282,11 +288,13 @@ def _find_key_violations(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
         )
 
 
-def _find_common_name_violations(role: Role, name: str, find_rule: Callable[[str], str]) -> Iterator[RuleViolation]:
+def _find_common_name_violations(
+    role: Role, name: str, find_violation: Callable[[str], str]
+) -> Iterator[RuleViolation]:
     if role.cn_validations == ("disabled",):
         return
     kind = "email" if "@" in name else "hostname"
-    rule = find_rule(name)
+    rule = find_violation(name)
     if not rule and role.cn_validations and kind not in role.cn_validations:
         rule = f"cn_validations: {kind} is not among them"
     if rule:
@@ -294,10 +302,10 @@ def _find_common_name_violations(role: Role, name: str, find_rule: Callable[[str
 
 
 def _find_name_violations(
-    kind: str, names: tuple[str, ...], find_rule: Callable[[str], str]
+    kind: str, names: tuple[str, ...], find_violation: Callable[[str], str]
 ) -> Iterator[RuleViolation]:
     for name in names:
-        if rule := find_rule(name):
+        if rule := find_violation(name):
             yield RuleViolation(f"{kind} {name} not allowed by this role", rule)
 
 
@@ -312,7 +320,7 @@ def find_violated_rule(role: Role, text: str, display_name: str) -> str:
     if role.enforce_hostnames and not _is_valid_hostname(name):
         return f"enforce_hostnames: {text} is not a host name"
     if role.enforce_hostnames and name.is_email and not is_mailbox(f"{text.partition('@')[0]}@{to_ascii(name.host)}"):
-        return f"{_NO_MAILBOX}: {text}"
+        return f"{_INVALID_MAILBOX}: {text}"
     is_allowed = (
         role.allow_any_name
         or (role.allow_localhost and _is_localhost(name.host, role.allow_subdomains))
@@ -335,7 +343,7 @@ def _is_valid_hostname(name: ParsedName) -> bool:
 
 
 def _is_localhost(host: str, with_subdomains: bool) -> bool:
-    return host in _LOCAL or (with_subdomains and host.endswith(_LOCAL_SUFFIXES))
+    return host in _LOCALHOST_DOMAINS or (with_subdomains and host.endswith(_LOCALHOST_SUFFIXES))
 
 
 def _matches_display_name(role: Role, name: ParsedName, display_name: str) -> bool:
@@ -384,10 +392,10 @@ def _check_allowed_domains(role: Role, name: ParsedName) -> str:
     return reason or f"allowed_domains: {name.text} matches none of them"
 
 
-def _find_serial_number_violations(role: Role, number: str) -> Iterator[RuleViolation]:
-    if not matches_any(number, role.allowed_serial_numbers):
+def _find_serial_number_violations(role: Role, serial_number: str) -> Iterator[RuleViolation]:
+    if not matches_any(serial_number, role.allowed_serial_numbers):
         yield RuleViolation(
-            f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern matches"
+            f"serial_number {serial_number} not allowed by this role", "allowed_serial_numbers: no pattern matches"
         )
 
 
@@ -400,27 +408,27 @@ def _find_other_san_violations(role: Role, texts: tuple[str, ...]) -> Iterator[R
     if role.allowed_other_sans == ("*",):
         return
     allowed = [parse_other_san(text) for text in role.allowed_other_sans]
-    for number, value in other_sans:
-        patterns = [pattern for allowed_oid, pattern in allowed if allowed_oid == number]
+    for oid, value in other_sans:
+        patterns = [pattern for allowed_oid, pattern in allowed if allowed_oid == oid]
         if not patterns:
             yield RuleViolation(
-                f"other SAN OID {number} not allowed by this role", f"allowed_other_sans: {number} is not among them"
+                f"other SAN OID {oid} not allowed by this role", f"allowed_other_sans: {oid} is not among them"
             )
         elif not matches_any(value, patterns):
             yield RuleViolation(
-                f"other SAN {value} not allowed for OID {number} by this role", "allowed_other_sans: no pattern matches"
+                f"other SAN {value} not allowed for OID {oid} by this role", "allowed_other_sans: no pattern matches"
             )
 
 
 def parse_other_san(text: str) -> tuple[str, str]:
     """Parse `<oid>;UTF8:<value>` into the OID and the value. Raises NameInvalid."""
-    number, semicolon, typed_value = text.partition(";")
+    oid, semicolon, typed_value = text.partition(";")
     kind, colon, value = typed_value.partition(":")
     if not semicolon or not colon:
         raise NameInvalid(f'expected a {"colon" if semicolon else "semicolon"} in other SAN "{text[:200]}"')
     if kind.lower() not in {"utf8", "utf-8"}:
         raise NameInvalid(f'only utf8 other SANs are supported; found non-supported type in other SAN "{text[:200]}"')
-    return number, value
+    return oid, value
 
 
 def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[RuleViolation]:
@@ -479,7 +487,7 @@ def _find_user_id_violations(role: Role, user_ids: tuple[str, ...]) -> Iterator[
 def _find_fixed_limit_violations(
     request: CertificateRequest, candidate: ApprovedRequest, validity: ValidityPeriod
 ) -> Iterator[RuleViolation]:
-    """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
+    """Check the limits that no role can override: a valid period, the number of names and the common name's length."""
     if validity.not_before >= validity.not_after:
         relation = "equal to" if validity.not_before == validity.not_after else "later than"
         yield RuleViolation(
@@ -490,9 +498,11 @@ def _find_fixed_limit_violations(
         )
     names = (*candidate.hosts, *candidate.emails, *candidate.addresses, *candidate.uris)
     if len(names) > NAMES_MAX:
-        yield _TOO_MANY
+        yield _TOO_MANY_NAMES
     if request.common_name != candidate.common_name and not _is_among_sans(request.common_name, candidate):
-        yield RuleViolation(_TOO_LONG, "common_name: a longer name does not fit in the subject, and must be a SAN")
+        yield RuleViolation(
+            _COMMON_NAME_TOO_LONG, "common_name: a longer name does not fit in the subject, and must be a SAN"
+        )
 
 
 def _is_among_sans(name: str, candidate: ApprovedRequest) -> bool:

@@ -16,9 +16,9 @@ URL_LIST_NAMES: Final = (
 _TEMPLATE: Final = re.compile(r"\{\{\s*(issuer_id|cluster_path|cluster_aia_path)\s*\}\}")
 
 
-def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
+def expand_url(text: str, issuer_id: str, cluster: ClusterURLs) -> str:
     """Expand the templates in a URL. Raise BadRequest if one has no value."""
-    values = {"issuer_id": issuer, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
+    values = {"issuer_id": issuer_id, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
 
     def resolve_placeholder(match: re.Match[str]) -> str:
         if not values[match[1]]:
@@ -28,19 +28,23 @@ def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
     return _TEMPLATE.sub(resolve_placeholder, text)
 
 
-def expand_urls(urls: CertificateURLs, issuer: str, cluster: ClusterURLs) -> CertificateURLs:
+def expand_urls(urls: CertificateURLs, issuer_id: str, cluster: ClusterURLs) -> CertificateURLs:
     """Return the URLs with their templates expanded, as they appear in certificates. Raises BadRequest."""
     if not urls.enable_templating:
         return urls
     lists: dict[str, Any] = {
-        name: tuple(expand_url(url, issuer, cluster) for url in getattr(urls, name)) for name in URL_LIST_NAMES
+        name: tuple(expand_url(url, issuer_id, cluster) for url in getattr(urls, name)) for name in URL_LIST_NAMES
     }
     return CertificateURLs(**lists)
 
 
-def resolve_issuer_urls(engine: PKIEngine, name: str, issuer: LoadedIssuer) -> CertificateURLs:
+def resolve_issuer_urls(engine: PKIEngine, issuer_id: str, issuer: LoadedIssuer) -> CertificateURLs:
     """Return the URLs for an issuer's certificates: its own if it has any, otherwise the mount's."""
     issuer_urls = issuer.stored.addresses
     if issuer_urls is None or not issuer_urls.has_urls:
         issuer_urls = engine.get_mount_urls()
-    return expand_urls(issuer_urls, name, engine.get_cluster_config()) if issuer_urls.enable_templating else issuer_urls
+    return (
+        expand_urls(issuer_urls, issuer_id, engine.get_cluster_config())
+        if issuer_urls.enable_templating
+        else issuer_urls
+    )

@@ -38,4 +38,4 @@ async def test_last_modified_cache_is_bounded(ca_mount, monkeypatch):
     monkeypatch.setattr(conditional, "CACHE_ENTRIES_MAX", 2)
     for path in ("ca", "ca/pem", "crl", "crl/pem"):
         assert (await ca_mount.request("read", path)).raw.status == 200
-        assert len(ca_mount.engine.files) <= 2
+        assert len(ca_mount.engine.file_versions) <= 2

@@ -1,4 +1,4 @@
-"""ACME accounts, and the external account bindings (EAB) with which an operator admits them."""
+"""ACME accounts, and the external account bindings (EAB) with which an operator authorizes their registration."""
 
 from typing import Any, Final
 
@@ -34,15 +34,15 @@ from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
 
 ID_CHARACTERS: Final = 20
-SECRET_CHARACTERS: Final = 43
+EAB_SECRET_CHARACTERS: Final = 43
 """256 bits."""
 CONTACTS_MAX: Final = 10
 CONTACT_CHARACTERS_MAX: Final = 254
 
 
-def _describe_account(call: ACMERequest, account: ACMEAccount, name: str) -> dict[str, Any]:
+def _describe_account(call: ACMERequest, account: ACMEAccount, *, with_created_at: bool = False) -> dict[str, Any]:
     return {"status": account.status, "contact": list(account.contact), "orders": f"{call.base}/orders"} | (
-        {"createdAt": format_timestamp(account.created)} if name else {}
+        {"createdAt": format_timestamp(account.created)} if with_created_at else {}
     )
 
 
@@ -53,20 +53,23 @@ async def new_account(call: ACMERequest) -> Response:
         existing_id = tx.get(thumbprint_key)
         if existing_id is None and call.data.get("onlyReturnExisting") is True:
             raise ACMEProblem("accountDoesNotExist", "there is no account for this key")
-        name = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
-        account = _create_account(tx, call, name) if existing_id is None else ACCOUNTS.get(tx, name)
+        account_id = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
+        account = _create_account(tx, call, account_id) if existing_id is None else ACCOUNTS.get(tx, account_id)
         if account is None or account.status != "valid":
             raise ACMEProblem("unauthorized", "the account of this key is deactivated or revoked")
         check_eab_policy(call.config, account)
         mark_nonce_used(tx, call)
-        tx.put(thumbprint_key, name.encode())
+        tx.put(thumbprint_key, account_id.encode())
     await tx.commit()
     return build_json_response(
-        call, _describe_account(call, account, name), 201 if existing_id is None else 200, f"{call.base}/account/{name}"
+        call,
+        _describe_account(call, account, with_created_at=True),
+        201 if existing_id is None else 200,
+        f"{call.base}/account/{account_id}",
     )
 
 
-def _create_account(tx: Transaction, call: ACMERequest, name: str) -> ACMEAccount:
+def _create_account(tx: Transaction, call: ACMERequest, account_id: str) -> ACMEAccount:
     account = ACMEAccount(
         key=encode_jwk(call.key),
         thumbprint=call.key.thumbprint(),
@@ -75,10 +78,10 @@ def _create_account(tx: Transaction, call: ACMERequest, name: str) -> ACMEAccoun
         contact=_parse_contacts(call.data),
         binding=_verify_and_consume_eab(tx, call, call.data.get("externalAccountBinding")),
     )
-    ACCOUNTS.put(tx, name, None, account)
+    ACCOUNTS.put(tx, account_id, None, account)
     if not account.binding:
         QUOTAS[NEW_ACCOUNTS].acquire(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS, account.created)
-        schedule_deletion(tx, f"account/{name}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
+        schedule_deletion(tx, f"account/{account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
     return account
 
 
@@ -108,13 +111,13 @@ def _verify_and_consume_eab(tx: Transaction, call: ACMERequest, document: Any) -
         if call.config.eab_policy != "not-required":
             raise ACMEProblem("externalAccountRequired", "this server requires an external account binding")
         return ""
-    name = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
-    binding = BINDINGS.get(tx, name) if isinstance(name, str) and is_id(name) else None
+    eab_id = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
+    binding = BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
     if binding is None or binding.directory != call.directory:
         raise ACMEProblem("unauthorized", "there is no such external account binding for this directory")
     verify_eab(document, binding.secret, call.key, f"{call.base}/new-account")
-    BINDINGS.put(tx, str(name), binding, None)
-    return str(name)
+    BINDINGS.put(tx, str(eab_id), binding, None)
+    return str(eab_id)
 
 
 def _update_account(tx: Transaction, call: ACMERequest, **changes: Any) -> ACMEAccount:
@@ -140,7 +143,7 @@ async def read_or_update_account(call: ACMERequest) -> Response:
         with call.engine.view.transaction() as tx:
             account = _update_account(tx, call, **changes)
         await tx.commit()
-    return build_json_response(call, _describe_account(call, account, ""))
+    return build_json_response(call, _describe_account(call, account))
 
 
 async def roll_over_key(call: ACMERequest) -> Response:
@@ -165,7 +168,7 @@ async def roll_over_key(call: ACMERequest) -> Response:
         tx.delete(build_thumbprint_index_key(call.account.thumbprint, call.directory))
         tx.put(build_thumbprint_index_key(thumbprint, call.directory), call.account_id.encode())
     await tx.commit()
-    return build_json_response(call, _describe_account(call, account, ""))
+    return build_json_response(call, _describe_account(call, account))
 
 
 # --- external account bindings, managed by operators
@@ -175,15 +178,15 @@ async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
     """Create an EAB, whose ID and key the operator gives to a client that may register an account."""
     directory = get_directory_path(request)
     # Alphanumeric, so that its base64url never starts with `-`, which clients would parse as an option.
-    secret = random_base62(SECRET_CHARACTERS).encode()
+    secret = random_base62(EAB_SECRET_CHARACTERS).encode()
     binding = ExternalAccountBinding(secret=secret, directory=directory, created=engine.now())
-    name = random_base62(ID_CHARACTERS)
+    eab_id = random_base62(ID_CHARACTERS)
     with engine.view.transaction() as tx:
-        BINDINGS.put(tx, name, None, binding)
+        BINDINGS.put(tx, eab_id, None, binding)
     await tx.commit()
     return Response(
         data={
-            "id": name,
+            "id": eab_id,
             "key": encode_base64url(binding.secret),
             "key_type": "hs",
             "acme_directory": f"{directory}/directory",
@@ -194,7 +197,7 @@ async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _list_eab_warnings(engine: PKIEngine) -> list[str]:
-    """Return what clients still need. Terraform may create an EAB before the configuration."""
+    """Warn about ACME settings that are still missing. Terraform may create an EAB before the configuration."""
     warnings = [] if load_acme_config(engine).enabled else ["ACME is disabled on this mount: enable it in config/acme"]
     if not engine.get_cluster_config().path.startswith("https://"):
         warnings.append("ACME clients require an https URL in config/cluster")
@@ -203,16 +206,16 @@ def _list_eab_warnings(engine: PKIEngine) -> list[str]:
 
 async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:
     """List the EABs that have not been used."""
-    names = BINDINGS.names(engine.view, *request.page)
-    bindings = {name: binding for name in names if (binding := BINDINGS.get(engine.view, name)) is not None}
+    eab_ids = BINDINGS.names(engine.view, *request.page)
+    bindings = {eab_id: binding for eab_id in eab_ids if (binding := BINDINGS.get(engine.view, eab_id)) is not None}
     return listing(
-        names,
+        eab_ids,
         {
-            name: {
+            eab_id: {
                 "key_type": "hs",
                 "acme_directory": f"{binding.directory}/directory",
                 "created_on": format_timestamp(binding.created),
             }
-            for name, binding in bindings.items()
+            for eab_id, binding in bindings.items()
         },
     )

@@ -20,36 +20,42 @@ def list_challenge_types(authorization: Authorization) -> tuple[str, ...]:
 
 
 def _load_authorization(call: ACMERequest) -> tuple[str, Authorization]:
-    name = call.request.fields["auth_id"]
-    authorization = AUTHORIZATIONS.get(call.engine.view, name) if name.isalnum() and name.isascii() else None
+    authorization_id = call.request.fields["auth_id"]
+    authorization = (
+        AUTHORIZATIONS.get(call.engine.view, authorization_id)
+        if authorization_id.isalnum() and authorization_id.isascii()
+        else None
+    )
     if authorization is None or authorization.account != call.account_id:
         raise ACMEProblem("notFound", "the account has no such authorization")
     if authorization.expires <= call.engine.now() and authorization.status == "pending":
-        return name, msgspec.structs.replace(authorization, status="expired")
-    return name, authorization
+        return authorization_id, msgspec.structs.replace(authorization, status="expired")
+    return authorization_id, authorization
 
 
-def _describe_challenge(call: ACMERequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
-    was_tried = authorization.attempted_challenge == kind
+def _describe_challenge(
+    call: ACMERequest, authorization_id: str, authorization: Authorization, challenge_type: str
+) -> dict[str, Any]:
+    was_attempted = authorization.attempted_challenge == challenge_type
     document: dict[str, Any] = {
-        "type": kind,
-        "url": f"{call.base}/challenge/{name}/{kind}",
-        "status": authorization.status if was_tried else "pending",
+        "type": challenge_type,
+        "url": f"{call.base}/challenge/{authorization_id}/{challenge_type}",
+        "status": authorization.status if was_attempted else "pending",
         "token": authorization.token,
     }
-    if was_tried and authorization.validated:
+    if was_attempted and authorization.validated:
         document["validated"] = format_timestamp(authorization.validated)
-    if was_tried and authorization.error:
+    if was_attempted and authorization.error:
         document["error"] = authorization.error
     return document
 
 
 async def read_or_deactivate_authorization(call: ACMERequest) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
-    name, authorization = _load_authorization(call)
+    authorization_id, authorization = _load_authorization(call)
     if call.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
-        authorization = await _update_authorization(call, name, authorization, status="deactivated")
-    kinds = (
+        authorization = await _update_authorization(call, authorization_id, authorization, status="deactivated")
+    challenge_types = (
         (authorization.attempted_challenge,) if authorization.status == "valid" else list_challenge_types(authorization)
     )
     return build_json_response(
@@ -58,18 +64,23 @@ async def read_or_deactivate_authorization(call: ACMERequest) -> Response:
             "status": authorization.status,
             "expires": format_timestamp(authorization.expires),
             "identifier": {"type": authorization.identifier.type, "value": authorization.identifier.value},
-            "challenges": [_describe_challenge(call, name, authorization, kind) for kind in kinds],
+            "challenges": [
+                _describe_challenge(call, authorization_id, authorization, challenge_type)
+                for challenge_type in challenge_types
+            ],
             **({"wildcard": True} if authorization.is_wildcard else {}),
         },
     )
 
 
-async def _update_authorization(call: ACMERequest, name: str, before: Authorization, **changes: Any) -> Authorization:
+async def _update_authorization(
+    call: ACMERequest, authorization_id: str, before: Authorization, **changes: Any
+) -> Authorization:
     after = msgspec.structs.replace(before, **changes)
     with call.engine.view.transaction() as tx:
-        if AUTHORIZATIONS.get(tx, name) != before:
+        if AUTHORIZATIONS.get(tx, authorization_id) != before:
             raise ACMEProblem("malformed", "the authorization was modified concurrently")
-        AUTHORIZATIONS.put(tx, name, before, after)
+        AUTHORIZATIONS.put(tx, authorization_id, before, after)
     await tx.commit()
     return after
 
@@ -79,20 +90,22 @@ async def handle_challenge(call: ACMERequest) -> Response:
 
     If the node stops first, the challenge stays pending, and the client's next request retries the validation.
     """
-    (name, authorization), kind = _load_authorization(call), call.request.fields["challenge_type"]
-    if kind not in list_challenge_types(authorization):
+    (authorization_id, authorization), challenge_type = _load_authorization(call), call.request.fields["challenge_type"]
+    if challenge_type not in list_challenge_types(authorization):
         raise ACMEProblem("notFound", "the authorization has no such challenge")
     if authorization.status == "pending":
         proof = ChallengeProof(authorization.token, f"{authorization.token}.{call.key.thumbprint()}")
-        changes: dict[str, Any] = {"status": "valid", "attempted_challenge": kind}
+        changes: dict[str, Any] = {"status": "valid", "attempted_challenge": challenge_type}
         try:
-            await validate_challenge(kind, authorization.identifier, proof, call.config, call.request.remote_address)
+            await validate_challenge(
+                challenge_type, authorization.identifier, proof, call.config, call.request.remote_address
+            )
             changes["validated"] = call.engine.now()
         except ACMEProblem as problem:
             if problem.kind == "rateLimited":
                 raise
             changes |= {"status": "invalid", "error": problem.to_document()}
-        authorization = await _update_authorization(call, name, authorization, **changes)
-    response = build_json_response(call, _describe_challenge(call, name, authorization, kind))
-    response.headers["Link"] += f', <{call.base}/authorization/{name}>;rel="up"'
+        authorization = await _update_authorization(call, authorization_id, authorization, **changes)
+    response = build_json_response(call, _describe_challenge(call, authorization_id, authorization, challenge_type))
+    response.headers["Link"] += f', <{call.base}/authorization/{authorization_id}>;rel="up"'
     return response

@@ -31,7 +31,7 @@ REDIRECTS_MAX: Final = 5
 ADDRESSES_MAX: Final = 32
 """Addresses of one name that are compared with the configured ranges; the name's owner chooses how many it has."""
 BODY_BYTES_MAX: Final = 512
-_HEAD_BYTES_MAX: Final = 16 << 10
+_HEADER_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
 """Concurrent validations of a namespace, in total and per client address. A host that a client names may hang."""
@@ -53,19 +53,19 @@ class ChallengeProof(NamedTuple):
 
 
 async def validate_challenge(
-    kind: str, identifier: Identifier, proof: ChallengeProof, config: Config, client: str
+    challenge_type: str, identifier: Identifier, proof: ChallengeProof, config: Config, client_address: str
 ) -> None:
     """Validate a challenge, retrying once. Raise ACMEProblem, which names the failure but not the content."""
     namespace_id = CURRENT_NAMESPACE_ID.get()
     in_flight = _in_flight.setdefault(namespace_id, Counter())
-    if in_flight.total() >= VALIDATIONS_MAX or in_flight[client] >= VALIDATIONS_PER_ADDRESS_MAX:
+    if in_flight.total() >= VALIDATIONS_MAX or in_flight[client_address] >= VALIDATIONS_PER_ADDRESS_MAX:
         raise ACMEProblem("rateLimited", "too many validations are in progress; try again later")
-    in_flight[client] += 1
+    in_flight[client_address] += 1
     try:
         for attempt in range(ATTEMPTS_MAX):
             try:
                 async with asyncio.timeout(ATTEMPT_TIMEOUT_SECONDS):
-                    await _VALIDATORS[kind](identifier.value, proof, config)
+                    await _VALIDATORS[challenge_type](identifier.value, proof, config)
             except (ACMEProblem, TimeoutError, OSError, ssl.SSLError) as error:
                 if attempt == ATTEMPTS_MAX - 1:
                     raise _convert_to_problem(error, identifier.value) from None
@@ -73,9 +73,9 @@ async def validate_challenge(
             else:
                 return
     finally:
-        in_flight[client] -= 1
-        if not in_flight[client]:
-            del in_flight[client]
+        in_flight[client_address] -= 1
+        if not in_flight[client_address]:
+            del in_flight[client_address]
         if not in_flight:
             del _in_flight[namespace_id]
 
@@ -134,7 +134,7 @@ async def _resolve_with_system(name: str) -> list[str]:
     return []
 
 
-async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
+async def _query_dns(name: str, record_type: str, config: Config) -> list[str]:
     """Query DNS records of one type and return them as strings. Raise ACMEProblem if the query fails."""
     await load("dns.asyncresolver")
     import dns.asyncresolver  # noqa: PLC0415  -- preloaded above; needed only for validation
@@ -146,13 +146,13 @@ async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
             host, _, port = config.dns_resolver.rpartition(":")
             resolver.nameservers, resolver.port = [host.strip("[]")], int(port)
         dns_response = await resolver.resolve(
-            f"{name}.", kind, raise_on_no_answer=False, lifetime=ATTEMPT_TIMEOUT_SECONDS
+            f"{name}.", record_type, raise_on_no_answer=False, lifetime=ATTEMPT_TIMEOUT_SECONDS
         )
     except dns.resolver.NXDOMAIN:
         return []
     except (dns.exception.DNSException, ValueError):  # ValueError: invalid resolver settings
         raise ACMEProblem("dns", f"the DNS query for {name} failed") from None
-    if kind == "TXT":
+    if record_type == "TXT":
         return [b"".join(record.strings).decode(errors="replace") for record in dns_response]
     return [record.address for record in dns_response]
 
@@ -165,7 +165,7 @@ async def _connect_to_host(
     address = (await resolve_allowed_addresses(name, config))[0]
     server_name = name if tls is not None else None
     reader, writer = await asyncio.open_connection(
-        address, port, ssl=tls, server_hostname=server_name, limit=_HEAD_BYTES_MAX
+        address, port, ssl=tls, server_hostname=server_name, limit=_HEADER_BYTES_MAX
     )
     with closing(writer):
         yield reader, writer
@@ -239,7 +239,7 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
         parser = httptools.HttpResponseParser(response)
         size = 0
         try:
-            while not response.is_complete and size < _HEAD_BYTES_MAX and len(response.body) < BODY_BYTES_MAX:
+            while not response.is_complete and size < _HEADER_BYTES_MAX and len(response.body) < BODY_BYTES_MAX:
                 chunk = await reader.read(4096)
                 if not chunk:
                     break

@@ -9,8 +9,8 @@ import msgspec
 from strongroom_node.engines.pki.acme import accounts, authorizations, management, orders, revocation
 from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, load_acme_config
 from strongroom_node.engines.pki.acme.service import (
-    SECRET,
-    SECRET_BYTES,
+    NONCE_KEY_BYTES,
+    NONCE_KEY_PATH,
     VERBATIM,
     build_directory_url,
     get_directory_path,
@@ -28,7 +28,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_bytes
 
-HEADERS: Final = ("Link", "Location", "Replay-Nonce")
+REQUIRED_HEADERS: Final = ("Link", "Location", "Replay-Nonce")
 """Response headers that clients require. The mount must be tuned to allow them."""
 
 _OPEN_REGISTRATION_WARNING: Final = (
@@ -99,12 +99,12 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
     config = await CONFIG.change(engine, request, apply_fields)
     with engine.view.transaction() as tx:
-        if tx.get(SECRET) is None:
-            tx.put(SECRET, random_bytes(SECRET_BYTES))
+        if tx.get(NONCE_KEY_PATH) is None:
+            tx.put(NONCE_KEY_PATH, random_bytes(NONCE_KEY_BYTES))
     await tx.commit()
     response = Response(data=_describe_config(config))
     allowed = {name.lower() for name in engine.mount.config.allowed_response_headers}
-    if config.enabled and (missing := [name for name in HEADERS if name.lower() not in allowed]):
+    if config.enabled and (missing := [name for name in REQUIRED_HEADERS if name.lower() not in allowed]):
         response.warn(
             "ACME clients need response headers that this mount does not allow yet: tune it with "
             + " ".join(f"-allowed-response-headers={name}" for name in missing)
@@ -147,7 +147,7 @@ def _is_resolver(text: str) -> bool:
 
 # --- paths
 
-_SIGNED: Final[dict[str, Field]] = {
+_JWS_FIELDS: Final[dict[str, Field]] = {
     "protected": Text("Protected header of the JWS, in base64url."),
     "payload": Text("Payload of the JWS, in base64url; empty for POST-as-GET."),
     "signature": Text("The signature, in base64url."),
@@ -169,13 +169,13 @@ _CONFIG: Final[dict[str, Field]] = {
         "CIDR blocks that validation may connect to even if they are loopback or link-local."
     ),
 }
-_IDENTIFIERS: Final = {
+_ID_FIELDS: Final = {
     "auth_id": Text("ID of the authorization."),
     "challenge_type": Text("Type of the challenge, such as `http-01`."),
     "kid": Text("ID of the account."),
     "order_id": Text("ID of the order."),
 }
-_CERTIFICATE: Final = {"certificate": Text("The certificate's identifier, as RFC 9773 defines it.")}
+_CERTIFICATE_FIELDS: Final = {"certificate": Text("The certificate's identifier, as RFC 9773 defines it.")}
 
 
 def _build_paths() -> Iterator[Path]:
@@ -212,16 +212,16 @@ def _build_paths() -> Iterator[Path]:
         )
         yield Path(
             f"{prefix}renewal-info/{{certificate}}",
-            read=revocation.renewal_info,
+            read=revocation.read_renewal_info,
             help="Read a certificate's renewal information (ARI).",
-            fields={**fields, **_CERTIFICATE},
+            fields={**fields, **_CERTIFICATE_FIELDS},
             unauthenticated=True,
         )
         for pattern, handler in handlers.items():
-            identifiers = {name: field for name, field in _IDENTIFIERS.items() if f"{{{name}}}" in pattern}
+            identifiers = {name: field for name, field in _ID_FIELDS.items() if f"{{{name}}}" in pattern}
             yield Path(
                 prefix + pattern,
-                fields={**_SIGNED, **fields, **identifiers},
+                fields={**_JWS_FIELDS, **fields, **identifiers},
                 update=handler,
                 unauthenticated=True,
                 where=Where.USUAL,

@@ -28,7 +28,7 @@ class UnverifiedJWS(NamedTuple):
     header: dict[str, Any]
     payload: bytes
     signature: bytes
-    signed: bytes
+    signing_input: bytes
 
     def decode_payload(self) -> dict[str, Any]:
         """Return the payload as a JSON object, which is empty if there is no payload. Raises ACMEProblem."""
@@ -44,8 +44,8 @@ def parse_jws(fields: dict[str, Any]) -> UnverifiedJWS:
         header, payload, signature = (decode_base64url(fields[name]) for name in ("protected", "payload", "signature"))
     except Base64Invalid:
         raise ACMEProblem("malformed", "a part of the request is not valid base64url") from None
-    signed = f"{fields['protected']}.{fields['payload']}".encode()
-    return UnverifiedJWS(_parse_json_object(header, "protected"), payload, signature, signed)
+    signing_input = f"{fields['protected']}.{fields['payload']}".encode()
+    return UnverifiedJWS(_parse_json_object(header, "protected"), payload, signature, signing_input)
 
 
 def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
@@ -59,10 +59,10 @@ def parse_jwk(document: object) -> Key:
     """Parse and validate an account's public JWK. Raises ACMEProblem."""
     if not isinstance(document, dict) or len(msgspec.json.encode(document)) > KEY_BYTES_MAX:
         raise ACMEProblem("badPublicKey", "jwk is not a key, or is too large")
-    kind = document.get("kty")
-    if not isinstance(kind, str) or kind not in {"EC", "OKP", "RSA"} or "d" in document:
+    key_type = document.get("kty")
+    if not isinstance(key_type, str) or key_type not in {"EC", "OKP", "RSA"} or "d" in document:
         raise ACMEProblem("badPublicKey", "jwk must be a public key of type EC, OKP or RSA")
-    if kind == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_CHARACTERS:
+    if key_type == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_CHARACTERS:
         raise ACMEProblem("badPublicKey", "an RSA key must have 2048 to 8192 bits")
     try:
         public_members = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}
@@ -80,18 +80,18 @@ def encode_jwk(key: Key) -> dict[str, str]:
     return {field: str(value) for field, value in key.as_dict(private=False).items() if field != "kid"}
 
 
-def verify_signature(request: UnverifiedJWS, key: Key) -> None:
+def verify_signature(jws: UnverifiedJWS, key: Key) -> None:
     """Raise ACMEProblem unless the key signed the request."""
-    algorithm = request.header.get("alg")
+    algorithm = jws.header.get("alg")
     if algorithm not in ALGORITHMS:
         raise ACMEProblem("badSignatureAlgorithm", f"alg must be one of {', '.join(ALGORITHMS)}")
-    if not _is_signed(request, str(algorithm), key):
+    if not _is_signed(jws, str(algorithm), key):
         raise ACMEProblem("malformed", "the signature does not match the key")
 
 
-def _is_signed(request: UnverifiedJWS, algorithm: str, key: Key) -> bool:
+def _is_signed(jws: UnverifiedJWS, algorithm: str, key: Key) -> bool:
     try:
-        return _REGISTRY.get_alg(algorithm).verify(request.signed, request.signature, key)
+        return _REGISTRY.get_alg(algorithm).verify(jws.signing_input, jws.signature, key)
     except (JoseError, ValueError, TypeError, AttributeError):  # the key type does not match the algorithm
         return False
 

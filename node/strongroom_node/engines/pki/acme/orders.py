@@ -60,21 +60,21 @@ ORDER_TTL_SECONDS: Final = 24 * 3600
 ORDER_RETENTION_SECONDS: Final = 7 * 24 * 3600
 """How long a finalized order is retained beyond its expiry."""
 ID_CHARACTERS: Final = 20
-REQUESTER: Final = "acme:"
+REQUESTER_PREFIX: Final = "acme:"
 """Prefix of the account ID in the `requester` field of a stored certificate."""
 
 
 async def new_order(call: ACMERequest) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
     identifiers = _parse_identifiers(call.data)
-    validity = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
+    validity = [str(call.data.get(field) or "") for field in ("notBefore", "notAfter")]
     await _evaluate_order(call, identifiers, ValidityRequest(0, *validity), CertificateRequest())
     expires = call.engine.now() + ORDER_TTL_SECONDS
-    names = [random_base62(ID_CHARACTERS) for _ in identifiers]
+    authorization_ids = [random_base62(ID_CHARACTERS) for _ in identifiers]
     quota = "" if call.account is None else select_order_quota(call.account)
     order = Order(
         identifiers=identifiers,
-        authorizations=tuple(names),
+        authorizations=tuple(authorization_ids),
         expires=expires,
         not_before=validity[0],
         not_after=validity[1],
@@ -88,11 +88,11 @@ async def new_order(call: ACMERequest) -> Response:
                 f"the account already has {OPEN_ORDERS_MAX} open orders; finalize them or wait until they expire",
             )
         if quota:
-            QUOTAS[quota].acquire(tx, len(names), expires, call.engine.now())
+            QUOTAS[quota].acquire(tx, len(authorization_ids), expires, call.engine.now())
         ORDERS.put(tx, f"{call.account_id}/{order_id}", None, order)
         schedule_deletion(tx, f"order/{call.account_id}/{order_id}", expires)
         track_open_order(tx, f"{call.account_id}/{order_id}", expires)
-        for name, identifier in zip(names, identifiers, strict=True):
+        for authorization_id, identifier in zip(authorization_ids, identifiers, strict=True):
             authorization = Authorization(
                 account=call.account_id,
                 identifier=Identifier(identifier.type, identifier.value.removeprefix("*.")),
@@ -100,8 +100,8 @@ async def new_order(call: ACMERequest) -> Response:
                 expires=expires,
                 is_wildcard=identifier.value.startswith("*."),
             )
-            AUTHORIZATIONS.put(tx, name, None, authorization)
-            schedule_deletion(tx, f"authorization/{name}", expires)
+            AUTHORIZATIONS.put(tx, authorization_id, None, authorization)
+            schedule_deletion(tx, f"authorization/{authorization_id}", expires)
     await tx.commit()
     return build_json_response(call, _describe_order(call, order_id, order), 201, f"{call.base}/order/{order_id}")
 
@@ -133,9 +133,9 @@ async def _evaluate_order(
     identifiers: tuple[Identifier, ...],
     validity: ValidityRequest,
     cert_request: CertificateRequest,
-    problem: str = "rejectedIdentifier",
+    problem_type: str = "rejectedIdentifier",
 ) -> ApprovedRequest:
-    """Check an order against the directory's role. Raises an ACMEProblem of the type `problem`."""
+    """Check an order against the directory's role. Raises an ACMEProblem of the type `problem_type`."""
     _, role, issuer = resolve_directory_role(call.request, call.engine, call.config)
     names = tuple(identifier.value for identifier in identifiers if identifier.type == "dns")
     addresses = tuple(identifier.value for identifier in identifiers if identifier.type == "ip")
@@ -153,7 +153,7 @@ async def _evaluate_order(
         limits = msgspec.structs.replace(limits, behavior="truncate")  # ACME clients cannot request a shorter TTL
     decision = await evaluate_role(call.engine, role, cert_request, "", limits, call.engine.now())
     if not isinstance(decision, ApprovedRequest):
-        raise ACMEProblem(problem, f"{decision[0].text} ({decision[0].rule})")
+        raise ACMEProblem(problem_type, f"{decision[0].text} ({decision[0].rule})")
     return decision
 
 
@@ -179,18 +179,18 @@ def _choose_earlier_time(timestamp: str, other: int) -> str:
     return format_timestamp(min(parse_timestamp(timestamp, "not_after"), other))
 
 
-def _describe_order(call: ACMERequest, name: str, order: Order) -> dict[str, Any]:
+def _describe_order(call: ACMERequest, order_id: str, order: Order) -> dict[str, Any]:
     document: dict[str, Any] = {
         "status": compute_status(call.engine, order),
         "expires": format_timestamp(order.expires),
         "identifiers": [{"type": identifier.type, "value": identifier.value} for identifier in order.identifiers],
         "authorizations": [f"{call.base}/authorization/{identifier}" for identifier in order.authorizations],
-        "finalize": f"{call.base}/order/{name}/finalize",
+        "finalize": f"{call.base}/order/{order_id}/finalize",
     }
     times = {"notBefore": order.not_before, "notAfter": order.not_after}
     document |= {field: text for field, text in times.items() if text}
     if order.serial:
-        document["certificate"] = f"{call.base}/order/{name}/cert"
+        document["certificate"] = f"{call.base}/order/{order_id}/cert"
     return document
 
 
@@ -202,7 +202,7 @@ def compute_status(engine: PKIEngine, order: Order) -> str:
 def _compute_status(store: StorageView | Transaction, order: Order, now: int) -> str:
     if order.serial:
         return "valid"
-    authorizations = [AUTHORIZATIONS.get(store, name) for name in order.authorizations]
+    authorizations = [AUTHORIZATIONS.get(store, authorization_id) for authorization_id in order.authorizations]
     statuses = {"invalid" if authorization is None else authorization.status for authorization in authorizations}
     if order.expires <= now or not statuses <= {"pending", "valid"}:
         return "invalid"
@@ -210,11 +210,15 @@ def _compute_status(store: StorageView | Transaction, order: Order, now: int) ->
 
 
 def _load_order(call: ACMERequest) -> tuple[str, Order]:
-    name = call.request.fields["order_id"]
-    order = ORDERS.get(call.engine.view, f"{call.account_id}/{name}") if name.isalnum() and name.isascii() else None
+    order_id = call.request.fields["order_id"]
+    order = (
+        ORDERS.get(call.engine.view, f"{call.account_id}/{order_id}")
+        if order_id.isalnum() and order_id.isascii()
+        else None
+    )
     if order is None:
         raise ACMEProblem("notFound", "the account has no such order")
-    return name, order
+    return order_id, order
 
 
 async def read_order(call: ACMERequest) -> Response:
@@ -224,27 +228,30 @@ async def read_order(call: ACMERequest) -> Response:
 
 async def list_orders(call: ACMERequest) -> Response:
     """List the URLs of the account's orders."""
-    names = call.engine.view.list_page(f"{ORDERS.prefix}{call.account_id}/", limit=OPEN_ORDERS_MAX)
-    return build_json_response(call, {"orders": [f"{call.base}/order/{name}" for name in names]})
+    order_ids = call.engine.view.list_page(f"{ORDERS.prefix}{call.account_id}/", limit=OPEN_ORDERS_MAX)
+    return build_json_response(call, {"orders": [f"{call.base}/order/{order_id}" for order_id in order_ids]})
 
 
 async def finalize_order(call: ACMERequest) -> Response:
     """Issue the certificate for an order whose authorizations are all valid."""
-    name, order = _load_order(call)
+    order_id, order = _load_order(call)
     if compute_status(call.engine, order) != "ready":
         raise ACMEProblem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
     validity = ValidityRequest(0, order.not_before, order.not_after)
     # The role may have changed since the order was created. Any later rejection is due to the CSR.
     await _evaluate_order(call, order.identifiers, validity, CertificateRequest())
     csr = await _parse_order_csr(call, order)
-    cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
+    cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.key_spec)
     approved = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
-    signing_issuer, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
+    signing_issuer, role_and_requester = (
+        resolve_signing_issuer(call.engine, reference),
+        (role_name, f"{REQUESTER_PREFIX}{call.account_id}"),
+    )
     signing_key = signing_issuer.signer.key
     try:
         issued, store = await call.engine.run_steps(
-            signing_key, sign_certificate(signing_issuer, role, approved, csr.key, names)
+            signing_key, sign_certificate(signing_issuer, role, approved, csr.key, role_and_requester)
         )
     except RequestError as error:
         if not isinstance(signing_key, ExternalKey):
@@ -252,20 +259,20 @@ async def finalize_order(call: ACMERequest) -> Response:
         # Anyone may have an account, so the HSM's own error is not disclosed. The order stays ready.
         raise ACMEProblem("serverInternal", f"the external key {signing_key.reference} did not sign") from error
     finalized_order = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
-    key = f"{call.account_id}/{name}"
+    order_key = f"{call.account_id}/{order_id}"
     with call.engine.view.transaction() as tx:
         account = ACCOUNTS.get(tx, call.account_id)
-        if ORDERS.get(tx, key) != order or account is None or store is None:
+        if ORDERS.get(tx, order_key) != order or account is None or store is None:
             raise ACMEProblem("orderNotReady", "the order was finalized by another request")
         if account.status != "valid":
             raise ACMEProblem("unauthorized", f"the account is {account.status}")
         if _compute_status(tx, order, call.engine.now()) != "ready":
             raise ACMEProblem("orderNotReady", "the order expired, or an authorization was deactivated")
         store(tx)
-        ORDERS.put(tx, key, order, finalized_order)
-        untrack_open_order(tx, key, order.expires)
-        cancel_deletion(tx, f"order/{key}", order.expires)
-        schedule_deletion(tx, f"order/{key}", order.expires + ORDER_RETENTION_SECONDS)
+        ORDERS.put(tx, order_key, order, finalized_order)
+        untrack_open_order(tx, order_key, order.expires)
+        cancel_deletion(tx, f"order/{order_key}", order.expires)
+        schedule_deletion(tx, f"order/{order_key}", order.expires + ORDER_RETENTION_SECONDS)
         cancel_deletion(tx, f"account/{call.account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         if order.quota:
             QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
@@ -274,7 +281,9 @@ async def finalize_order(call: ACMERequest) -> Response:
         last_not_after = max(account.last_not_after, issued.not_after)
         ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, last_not_after=last_not_after))
     await tx.commit()
-    return build_json_response(call, _describe_order(call, name, finalized_order), location=f"{call.base}/order/{name}")
+    return build_json_response(
+        call, _describe_order(call, order_id, finalized_order), location=f"{call.base}/order/{order_id}"
+    )
 
 
 async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
@@ -288,8 +297,10 @@ async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
         sans = extract_csr_sans(csr)
     except BadRequest as error:
         raise ACMEProblem("badCSR", "; ".join(error.messages)) from None
-    common = csr.subject.get_all(NameOID.COMMON_NAME)
-    csr_names = {canonicalize_ip_address(name) or name.lower() for name in (*sans.names, *sans.addresses, *common)}
+    common_names = csr.subject.get_all(NameOID.COMMON_NAME)
+    csr_names = {
+        canonicalize_ip_address(name) or name.lower() for name in (*sans.names, *sans.addresses, *common_names)
+    }
     if csr_names != {name.value for name in order.identifiers} or sans.uris or sans.other_sans or sans.unsupported:
         raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
     if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):

@@ -2,10 +2,10 @@
 
 from typing import Any, Final
 
-TYPE: Final = "application/problem+json"
+PROBLEM_CONTENT_TYPE: Final = "application/problem+json"
 _PREFIX: Final = "urn:ietf:params:acme:error:"
 
-STATUS: Final = {
+STATUS_BY_TYPE: Final = {
     "accountDoesNotExist": 400,
     "badCSR": 400,
     "badNonce": 400,
@@ -41,7 +41,7 @@ class ACMEProblem(Exception):
     @property
     def status(self) -> int:
         """Return the HTTP status for this problem."""
-        return STATUS[self.kind]
+        return STATUS_BY_TYPE[self.kind]
 
     def to_document(self) -> dict[str, Any]:
         """Return the problem document, for an error response or for a failed challenge object."""

@@ -32,9 +32,9 @@ class ACMEQuota(NamedTuple):
                 f"this mount allows at most {self.limit} {self.description}; retry later, or use an external account "
                 "binding",
             )
-        path, end = self._find_bucket(expires)
+        path, bucket_expiry = self._find_bucket(expires)
         tx.put(PREFIX + path, (_read_counter(tx, PREFIX + path) + count).to_bytes(_COUNTER_BYTES))
-        schedule_deletion(tx, path, end)
+        schedule_deletion(tx, path, bucket_expiry)
 
     def release(self, tx: Transaction, count: int, expires: int) -> None:
         """Stop counting records before they expire. Those stored by an earlier release were never counted."""
@@ -43,8 +43,8 @@ class ACMEQuota(NamedTuple):
             tx.put(PREFIX + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
 
     def _find_bucket(self, expires: int) -> tuple[str, int]:
-        end = expires + -expires % self.bucket_seconds
-        return f"quota/{self.name}/{end:010x}", end
+        bucket_expiry = expires + -expires % self.bucket_seconds
+        return f"quota/{self.name}/{bucket_expiry:010x}", bucket_expiry
 
 
 def _read_counter(tx: Transaction, key: str) -> int:

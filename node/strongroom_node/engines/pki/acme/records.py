@@ -11,17 +11,17 @@ from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 
 PREFIX: Final = "acme/"
-DUE: Final = "acme/due/"
+DELETION_INDEX: Final = "acme/due/"
 """Index of scheduled deletions, ordered by time: `acme/due/<seconds, 10 hexadecimal digits>/<path below acme/>`."""
-OWNERS: Final = "acme/owner/"
+THUMBPRINT_INDEX: Final = "acme/owner/"
 """Index of accounts by key: `acme/owner/<thumbprint>/<directory>`. Slashes in the directory become `:`."""
 OPEN_ORDERS: Final = "acme/open/"
 """`acme/open/<account>/<order>`: orders that have no certificate yet."""
 UNUSED_ACCOUNT_TTL_SECONDS: Final = 30 * 24 * 3600
 """Retention of an account without an EAB that never obtained a certificate. Any client can create one."""
-DUE_MAX: Final = 1000
+DELETIONS_PER_TRANSACTION_MAX: Final = 1000
 """Records deleted per transaction."""
-ACCOUNTS_MAX: Final = 200
+ACCOUNTS_PER_TRANSACTION_MAX: Final = 200
 """Accounts scanned per transaction."""
 
 MAX_TTL_DEFAULT_SECONDS: Final = 90 * 24 * 3600
@@ -148,37 +148,39 @@ def untrack_open_order(tx: Transaction, order: str, expires: int) -> None:
 
 def build_thumbprint_index_key(thumbprint: str, directory: str) -> str:
     """Return the index key that maps a key thumbprint at a directory to its account."""
-    return f"{OWNERS}{thumbprint}/{directory.replace('/', ':')}"
+    return f"{THUMBPRINT_INDEX}{thumbprint}/{directory.replace('/', ':')}"
 
 
 def schedule_deletion(tx: Transaction, path: str, expires: int) -> None:
     """Schedule a record for deletion at `expires`. `path` is relative to `acme/`."""
-    tx.put(f"{DUE}{expires:010x}/{path}", b"")
+    tx.put(f"{DELETION_INDEX}{expires:010x}/{path}", b"")
 
 
 def cancel_deletion(tx: Transaction, path: str, expires: int) -> None:
     """Cancel a deletion that `schedule_deletion` scheduled."""
-    tx.delete(f"{DUE}{expires:010x}/{path}")
+    tx.delete(f"{DELETION_INDEX}{expires:010x}/{path}")
 
 
-def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, max_ttl: int) -> tuple[list[str], int]:
-    """Delete one page of accounts whose last certificate expired more than `buffer` seconds ago.
+def delete_expired_accounts(
+    tx: Transaction, after: str, now: int, safety_buffer: int, max_ttl: int
+) -> tuple[list[str], int]:
+    """Delete one page of accounts whose last certificate expired more than `safety_buffer` seconds ago.
 
     Returns the account IDs scanned and the number deleted. An unknown expiry is set to `max_ttl` seconds from now, the
     maximum certificate TTL.
     """
-    names, removed = tx.walk(ACCOUNTS.prefix.rstrip("/"), after, ACCOUNTS_MAX), 0
-    for name in names:
-        account = ACCOUNTS.get(tx, name)
+    account_ids, removed = tx.walk(ACCOUNTS.prefix.rstrip("/"), after, ACCOUNTS_PER_TRANSACTION_MAX), 0
+    for account_id in account_ids:
+        account = ACCOUNTS.get(tx, account_id)
         if account is None:
             continue
         if not account.last_not_after:
-            ACCOUNTS.put(tx, name, account, msgspec.structs.replace(account, last_not_after=now + max_ttl))
-        elif account.last_not_after + buffer < now:
+            ACCOUNTS.put(tx, account_id, account, msgspec.structs.replace(account, last_not_after=now + max_ttl))
+        elif account.last_not_after + safety_buffer < now:
             tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
-            ACCOUNTS.put(tx, name, account, None)
+            ACCOUNTS.put(tx, account_id, account, None)
             removed += 1
-    return names, removed
+    return account_ids, removed
 
 
 async def delete_due_records(engine: PKIEngine) -> float:
@@ -186,13 +188,17 @@ async def delete_due_records(engine: PKIEngine) -> float:
     cutoff_key, has_more = f"{engine.now():010x}", True
     while has_more:
         with engine.view.transaction() as tx:
-            keys = [key for key in tx.walk(DUE.rstrip("/"), limit=DUE_MAX) if key < cutoff_key]
+            keys = [
+                key
+                for key in tx.walk(DELETION_INDEX.rstrip("/"), limit=DELETIONS_PER_TRANSACTION_MAX)
+                if key < cutoff_key
+            ]
             for key in keys:
                 path = PREFIX + key.partition("/")[2]
                 if path.startswith(ACCOUNTS.prefix) and (account := ACCOUNTS.get(tx, path[len(ACCOUNTS.prefix) :])):
                     tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
-                tx.delete(DUE + key)
+                tx.delete(DELETION_INDEX + key)
                 tx.delete(path)
         await tx.commit()
-        has_more = len(keys) == DUE_MAX
-    return min((int(first[:10], 16) + 1 for first in engine.view.walk(DUE, limit=1)), default=math.inf)
+        has_more = len(keys) == DELETIONS_PER_TRANSACTION_MAX
+    return min((int(first[:10], 16) + 1 for first in engine.view.walk(DELETION_INDEX, limit=1)), default=math.inf)

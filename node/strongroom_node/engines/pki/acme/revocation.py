@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki import records as pki_records
-from strongroom_node.engines.pki.acme.orders import REQUESTER
+from strongroom_node.engines.pki.acme.orders import REQUESTER_PREFIX
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.service import (
     ACMERequest,
@@ -60,10 +60,10 @@ def _is_owner(call: ACMERequest, certificate: ParsedCertificate) -> bool:
         public: Any = certificate.public_key()
         return encode_public_der(account_key) == encode_public_der(public)
     packed = call.engine.view.get(CERTIFICATES + format_serial_key(certificate.serial_number)) or b""
-    return pki_records.decode_certificate(packed).requester == f"{REQUESTER}{call.account_id}"
+    return pki_records.decode_certificate(packed).requester == f"{REQUESTER_PREFIX}{call.account_id}"
 
 
-async def renewal_info(engine: PKIEngine, request: Request) -> Response:
+async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
     """Suggest a renewal window: in the last third of the validity period, or immediately if revoked."""
     build_directory_url(engine, get_directory_path(request))
     key_id, _, serial = request.fields["certificate"].partition(".")

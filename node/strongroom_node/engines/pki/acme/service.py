@@ -9,7 +9,7 @@ from joserfc.jwk import Key
 
 from strongroom_node.engines.pki.acme.jws import parse_jwk, parse_jws, verify_signature
 from strongroom_node.engines.pki.acme.nonces import NONCE_TTL_SECONDS, generate_nonce, verify_nonce
-from strongroom_node.engines.pki.acme.problems import TYPE, ACMEProblem
+from strongroom_node.engines.pki.acme.problems import PROBLEM_CONTENT_TYPE, ACMEProblem
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     ACMEAccount,
@@ -27,9 +27,9 @@ from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-SECRET: Final = "acme/secret"
+NONCE_KEY_PATH: Final = "acme/secret"
 """Storage key of the MAC key for the mount's nonces."""
-SECRET_BYTES: Final = 32
+NONCE_KEY_BYTES: Final = 32
 
 VERBATIM: Final = "sign-verbatim"
 
@@ -115,7 +115,9 @@ def require_jws(handler: ACMEHandler, *, with_key: bool = False) -> Handler:
 def build_problem_response(engine: PKIEngine, problem: ACMEProblem) -> Response:
     """Build the error response for a problem. It includes a new nonce, so that the client can retry immediately."""
     body = msgspec.json.encode(problem.to_document())
-    return Response(raw=EncodedResponse(problem.status, body, TYPE), headers={"Replay-Nonce": new_nonce(engine)})
+    return Response(
+        raw=EncodedResponse(problem.status, body, PROBLEM_CONTENT_TYPE), headers={"Replay-Nonce": new_nonce(engine)}
+    )
 
 
 def build_json_response(call: ACMERequest, document: dict[str, Any], status: int = 200, location: str = "") -> Response:
@@ -131,7 +133,7 @@ def build_headers(call: ACMERequest, location: str = "") -> dict[str, str]:
 
 def new_nonce(engine: PKIEngine) -> str:
     """Generate a nonce for the client's next request."""
-    return generate_nonce(engine.view.get(SECRET) or b"", engine.now())
+    return generate_nonce(engine.view.get(NONCE_KEY_PATH) or b"", engine.now())
 
 
 async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) -> ACMERequest:
@@ -180,30 +182,30 @@ def check_eab_policy(config: Config, account: ACMEAccount) -> None:
 
 
 def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, ACMEAccount]:
-    name = kid.removeprefix(f"{base}/account/")
-    account = ACCOUNTS.get(engine.view, name) if is_id(name) else None
+    account_id = kid.removeprefix(f"{base}/account/")
+    account = ACCOUNTS.get(engine.view, account_id) if is_id(account_id) else None
     if account is None or account.directory != directory:
         raise ACMEProblem("accountDoesNotExist", "there is no such account at this directory")
     if account.status != "valid":
         raise ACMEProblem("unauthorized", f"the account is {account.status}")
-    return name, account
+    return account_id, account
 
 
 def _check_nonce(engine: PKIEngine, store: StorageView | Transaction, nonce: str) -> int:
     """Return when a valid, unused nonce was issued. Raises ACMEProblem."""
-    issued = verify_nonce(store.get(SECRET) or b"", nonce, engine.now())
-    if issued is None:
+    issued_at = verify_nonce(store.get(NONCE_KEY_PATH) or b"", nonce, engine.now())
+    if issued_at is None:
         raise ACMEProblem("badNonce", "the nonce is invalid or expired")
     if store.get(f"acme/nonce/{nonce}") is not None:
         raise ACMEProblem("badNonce", "the nonce was already used")
-    return issued
+    return issued_at
 
 
 def mark_nonce_used(tx: Transaction, call: ACMERequest) -> None:
     """Mark a request's nonce as used. Raises ACMEProblem if a concurrent request has used it."""
-    issued = _check_nonce(call.engine, tx, call.nonce)
+    issued_at = _check_nonce(call.engine, tx, call.nonce)
     tx.put(f"acme/nonce/{call.nonce}", b"")
-    schedule_deletion(tx, f"nonce/{call.nonce}", issued + 2 * NONCE_TTL_SECONDS)
+    schedule_deletion(tx, f"nonce/{call.nonce}", issued_at + 2 * NONCE_TTL_SECONDS)
 
 
 async def commit_nonce(call: ACMERequest) -> None:

@@ -29,7 +29,7 @@ from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 
 DER: Final = "application/pkix-crl"
 PEM: Final = "application/x-pem-file"
-LABEL: Final = "X509 CRL"
+CRL_PEM_LABEL: Final = "X509 CRL"
 IN_MEMORY_BYTES_MAX: Final = 1 << 20
 """Maximum size of a DER CRL that is sent from memory. Larger ones are streamed from the store."""
 TEXT_BYTES_MAX: Final = 16 << 20
@@ -74,7 +74,7 @@ async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
     return b"" if delta is None else delta.list
 
 
-def _load_complete(engine: PKIEngine, request: Request) -> bytes:
+def _load_complete_crl(engine: PKIEngine, request: Request) -> bytes:
     """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
     ca_id = _resolve_ca(engine, request)
     head = load_crl_head(engine, ca_id) if ca_id else None
@@ -93,17 +93,17 @@ async def read_der(engine: PKIEngine, request: Request) -> Response | None:
         return build_conditional_response(
             engine, request, (ca_id, head.number), lambda: Stream(_CRLStream(engine, ca_id, head), DER)
         )
-    return _serve_complete(engine, request, DER)
+    return _serve_complete_crl(engine, request, DER)
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in PEM."""
-    return _serve_complete(engine, request, PEM)
+    return _serve_complete_crl(engine, request, PEM)
 
 
 async def read_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL as PEM in a JSON response."""
-    return _build_json_response(_load_complete(engine, request))
+    return _build_json_response(_load_complete_crl(engine, request))
 
 
 async def read_delta_der(engine: PKIEngine, request: Request) -> Response | None:
@@ -123,7 +123,7 @@ async def read_delta_json(engine: PKIEngine, request: Request) -> Response | Non
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's complete CRL as PEM in a JSON response."""
-    return _describe_issuer_crl(request, _load_complete(engine, request))
+    return _describe_issuer_crl(request, _load_complete_crl(engine, request))
 
 
 async def read_issuer_delta_json(engine: PKIEngine, request: Request) -> Response | None:
@@ -142,15 +142,15 @@ def _describe_issuer_crl(request: Request, der: bytes) -> Response:
 
 
 def _encode_pem(der: bytes) -> bytes:
-    return encode_pem(LABEL, der).encode() if der else b""
+    return encode_pem(CRL_PEM_LABEL, der).encode() if der else b""
 
 
-def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
+def _serve_complete_crl(engine: PKIEngine, request: Request, content_type: str) -> Response:
     ca_id = _resolve_ca(engine, request)
     head = load_crl_head(engine, ca_id) if ca_id else None
     version = ca_id, 0 if head is None else head.number
     return build_conditional_response(
-        engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type)
+        engine, request, version, lambda: _encode_file(_load_complete_crl(engine, request), content_type)
     )
 
 
@@ -231,7 +231,9 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 def _apply_request(before: CRLConfig | None, request: Request) -> CRLConfig:
     before = before or DEFAULT_CRL_CONFIG
-    changes = {name: getattr(DEFAULT_CRL_CONFIG, name) for name in _NEVER_EMPTY if request.fields.get(name) == ""}
+    changes = {
+        name: getattr(DEFAULT_CRL_CONFIG, name) for name in _FIELDS_RESET_IF_EMPTY if request.fields.get(name) == ""
+    }
     limit = request.get("max_crl_entries", 0)  # as in Vault, invalid values leave the setting unchanged
     changes["max_crl_entries"] = limit if limit > 0 or limit == -1 else before.max_crl_entries
     return validate_crl_config(apply_request_fields(before, request, **changes))
@@ -272,11 +274,11 @@ def _parse_seconds(name: str, text: str) -> float:
     return seconds
 
 
-_NEVER_EMPTY: Final = ("expiry", "delta_rebuild_interval")
-_ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no performance replication"
+_FIELDS_RESET_IF_EMPTY: Final = ("expiry", "delta_rebuild_interval")
+_SHARED_CRL_REASON: Final = "all nodes of a cluster share one CRL, and there is no performance replication"
 _IGNORED_SETTINGS: Final = {
     "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",
-    **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _ONE_CRL),
+    **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _SHARED_CRL_REASON),
 }
 _CONFIG: Final[dict[str, Field]] = {
     "expiry": Text("Validity period of a CRL."),
@@ -300,26 +302,29 @@ def _build_paths() -> Iterable[Path]:
         "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")
     }
     complete_handlers: dict[str, Handler] = {"": read_der, "/pem": read_pem}
-    delta: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
+    delta_handlers: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
     for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer)):
         for crl_path in ("crl", "unified-crl"):
-            for part, handlers in (("", complete_handlers), ("/delta", delta)):
+            for delta_segment, handlers in (("", complete_handlers), ("/delta", delta_handlers)):
                 # As in Vault, an issuer's bare CRL path returns JSON, while the mount's returns DER.
                 issuer_handlers = (
-                    {"": read_issuer_json if part == "" else read_issuer_delta_json, "/der": handlers[""]}
+                    {"": read_issuer_json if delta_segment == "" else read_issuer_delta_json, "/der": handlers[""]}
                     if prefix
                     else {}
                 )
                 for suffix, handler in {**handlers, **issuer_handlers}.items():
                     yield Path(
-                        f"{prefix}{crl_path}{part}{suffix}",
+                        f"{prefix}{crl_path}{delta_segment}{suffix}",
                         fields=fields,
                         read=handler,
                         unauthenticated=True,
                         help="Fetch a CRL.",
                     )
-    for name, json, files in (("crl", read_json, complete_handlers), ("delta-crl", read_delta_json, delta)):
-        for suffix, handler in {"": json, "/raw": files[""], "/raw/pem": files["/pem"]}.items():
+    for name, json_handler, raw_handlers in (
+        ("crl", read_json, complete_handlers),
+        ("delta-crl", read_delta_json, delta_handlers),
+    ):
+        for suffix, handler in {"": json_handler, "/raw": raw_handlers[""], "/raw/pem": raw_handlers["/pem"]}.items():
             yield Path(f"cert/{name}{suffix}", read=handler, unauthenticated=True, help="Read a CRL.")
 
 

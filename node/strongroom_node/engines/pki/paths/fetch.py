@@ -32,11 +32,11 @@ def _get_default_issuer_pem(engine: PKIEngine) -> str:
     return "" if issuer is None else issuer.pem
 
 
-def _build_raw_response(text: str | None, kind: str) -> EncodedResponse:
+def _build_raw_response(text: str | None, content_type: str) -> EncodedResponse:
     """Build a raw response. Empty content gives 204, which scripts that wait for a CA expect."""
     if not text:
-        return EncodedResponse(204, content_type=kind)
-    return EncodedResponse(200, parse_pem_blocks(text)[0].der if kind == DER else text.encode(), kind)
+        return EncodedResponse(204, content_type=content_type)
+    return EncodedResponse(200, parse_pem_blocks(text)[0].der if content_type == DER else text.encode(), content_type)
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
@@ -120,15 +120,15 @@ async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response 
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate and chain in a JSON response."""
-    name = engine.find_issuer_to_read(request.fields["issuer_ref"])
-    issuer = engine.get_issuer(name)
+    issuer_id = engine.find_issuer_to_read(request.fields["issuer_ref"])
+    issuer = engine.get_issuer(issuer_id)
     chain = [text + "\n" for text in format_chain(engine, issuer)]
     return Response(
         data={
             "certificate": issuer.pem + "\n",
             "ca_chain": chain,
-            "issuer_id": name,
-            "issuer_name": engine.get_issuer_directory().names.get(name, ""),
+            "issuer_id": issuer_id,
+            "issuer_name": engine.get_issuer_directory().names.get(issuer_id, ""),
         }
     )
 
@@ -153,7 +153,7 @@ def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) 
 def _build_paths() -> Iterable[Path]:
     issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")}
     serial = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
-    for pattern, handler, fields, text in (
+    for pattern, handler, fields, help_text in (
         ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),
         ("ca/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
         ("ca_chain", read_chain, {}, "Fetch the default issuer's chain in PEM."),
@@ -176,7 +176,7 @@ def _build_paths() -> Iterable[Path]:
             unauthenticated=True,
             record=record,
             response_fields=responses.STORED,
-            help=text,
+            help=help_text,
         )
 
 

@@ -12,7 +12,7 @@ from strongroom_node.engines.pki.issuer_store import (
     precompute_chain_signatures,
 )
 from strongroom_node.engines.pki.paths.revoke import complete_deferred_revocations
-from strongroom_node.engines.pki.paths.urls import MISSING
+from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.pem_input import (
     CERTIFICATE_LABELS,
     describe_label,
@@ -35,7 +35,7 @@ BUNDLE_BYTES_MAX: Final = 1 << 20
 PEM_BLOCKS_MAX: Final = 64
 """Certificates and keys of one bundle; validating a key takes one signature, up to 40 ms in a thread."""
 
-_IMPORTED: Final = "data for import"
+_IMPORT_DESCRIPTION: Final = "data for import"
 _IGNORED_LABELS: Final = ("CRL", "X509 CRL", "EC PARAMETERS", "EC PARAMS")
 
 
@@ -83,17 +83,17 @@ def _read_ca_certificate(number: int, block: Block) -> ParsedCertificate:
 
 async def import_bundle(engine: PKIEngine, request: Request) -> Response | None:
     """Import certificates and keys."""
-    return await _import_pem(engine, require_pem_field(request, "pem_bundle", _IMPORTED), with_keys=True)
+    return await _import_pem(engine, require_pem_field(request, "pem_bundle", _IMPORT_DESCRIPTION), with_keys=True)
 
 
 async def import_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """Import certificates only."""
-    return await _import_pem(engine, require_pem_field(request, "pem_bundle", _IMPORTED), with_keys=False)
+    return await _import_pem(engine, require_pem_field(request, "pem_bundle", _IMPORT_DESCRIPTION), with_keys=False)
 
 
 async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
     """Import the certificate that another CA issued for this mount's CSR."""
-    return await _import_pem(engine, require_pem_field(request, "certificate", _IMPORTED), with_keys=False)
+    return await _import_pem(engine, require_pem_field(request, "certificate", _IMPORT_DESCRIPTION), with_keys=False)
 
 
 async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
@@ -106,19 +106,19 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     ]:
         engine.check_key_type_is_readable(keypair.get_key_type(public))
     added = {random_uuid(): certificate for certificate in certificates}
-    verified = await precompute_chain_signatures(engine, added)
+    signature_checks = await precompute_chain_signatures(engine, added)
     with engine.view.transaction() as tx:
         keys = add_keys(tx, private_keys)
-        issuers = add_issuers(tx, added, verified)
-        mapping = {name: load_issuer(tx, name).stored.key for name in issuers}
+        issuers = add_issuers(tx, added, signature_checks)
+        mapping = {record_id: load_issuer(tx, record_id).stored.key for record_id in issuers}
     await tx.commit()
     warnings = await publish_missing_crls(engine, *keys, *mapping.values())
     response = Response(
         data={
-            "imported_issuers": [name for name, is_new in issuers.items() if is_new] or None,
-            "existing_issuers": [name for name, is_new in issuers.items() if not is_new] or None,
-            "imported_keys": [name for name, is_new in keys.items() if is_new] or None,
-            "existing_keys": [name for name, is_new in keys.items() if not is_new] or None,
+            "imported_issuers": [record_id for record_id, is_new in issuers.items() if is_new] or None,
+            "existing_issuers": [record_id for record_id, is_new in issuers.items() if not is_new] or None,
+            "imported_keys": [record_id for record_id, is_new in keys.items() if is_new] or None,
+            "existing_keys": [record_id for record_id, is_new in keys.items() if not is_new] or None,
             "mapping": mapping,
         },
         warnings=warnings,
@@ -126,7 +126,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     response.warnings += await complete_deferred_revocations(engine)
     response.warnings += list_crl_sign_warnings(engine, {*keys, *mapping.values()})
     if engine.get_mount_urls().is_empty:
-        response.warn(MISSING)
+        response.warn(NO_AIA_WARNING)
     return response
 
 

@@ -22,7 +22,7 @@ from strongroom_node.engines.pki.inventory import build_storage_entries, extract
 from strongroom_node.engines.pki.issuance import SigningIssuer, evaluate_role, require_unrevoked_issuer, select_issuer
 from strongroom_node.engines.pki.paths.root import list_issuer_certificates
 from strongroom_node.engines.pki.paths.topics import TOPICS
-from strongroom_node.engines.pki.paths.urls import MISSING
+from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
@@ -52,7 +52,7 @@ _OUTLIVES_ISSUER_WARNING: Final = (
     "The expiration time for the signed certificate is after the CA's expiration time. If the new certificate is not "
     "treated as a root, validation paths with the certificate past the issuing CA's expiration time will fail."
 )
-_TRUNCATED: Final = "the signed intermediary CA certificate's notAfter was truncated to the issuer's notAfter"
+_TRUNCATED_WARNING: Final = "the signed intermediary CA certificate's notAfter was truncated to the issuer's notAfter"
 _CONSTRAINTS_NOT_COPIED: Final = "The CSR's name constraints were not copied, because use_csr_values is not set."
 _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 """Fields that have no effect with `use_csr_values`."""
@@ -62,25 +62,27 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     """Sign the CSR of an intermediate CA."""
     output_format, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
     signing_issuer, role = await select_issuer(engine, request), build_ca_role(request)
-    issuer, verbatim = signing_issuer.issuer, csr if request.get("use_csr_values", False) else None
+    issuer, verbatim_csr = signing_issuer.issuer, csr if request.get("use_csr_values", False) else None
     if issuer.path_length == 0:
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
     approved = await _check_intermediate(engine, request, role, csr, signing_issuer)
-    contents, path_length = await engine.system.run_blocking(
-        build_ca_template, request, role, approved, signing_issuer.addresses, issuer.path_length, verbatim
+    template, path_length = await engine.system.run_blocking(
+        build_ca_template, request, role, approved, signing_issuer.urls, issuer.path_length, verbatim_csr
     )
-    if verbatim is None:
-        contents = reuse_subject_encoding(contents, csr.key, list_issuer_certificates(engine), csr)
-    add_subject_key_id(contents.extensions, request.get("skid", ""))
+    if verbatim_csr is None:
+        template = reuse_subject_encoding(template, csr.key, list_issuer_certificates(engine), csr)
+    add_subject_key_id(template.extensions, request.get("skid", ""))
     engine.require_active()
     options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
     issued = await engine.run_steps(
         signing_issuer.signer.key,
-        signing_issuer.signer.sign_certificate(contents, generate_serial(signing_issuer.now), csr.key, options),
+        signing_issuer.signer.sign_certificate(template, generate_serial(signing_issuer.now), csr.key, options),
     )
-    entries = build_storage_entries(issued, signing_issuer.name, extract_indexed_names(ParsedCertificate(issued.der)))
+    entries = build_storage_entries(
+        issued, signing_issuer.issuer_id, extract_indexed_names(ParsedCertificate(issued.der))
+    )
     with engine.view.transaction() as tx:
-        require_unrevoked_issuer(tx, signing_issuer.name)
+        require_unrevoked_issuer(tx, signing_issuer.issuer_id)
         put_certificate(tx, entries)
     await tx.commit()
     data = build_certificate_data(issued, issuer.pem, format_certificates(signing_issuer.chain), output_format)
@@ -88,13 +90,13 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         "certificate"
     ]
     data["ca_chain"] = [certificate_data, *data["ca_chain"]]
-    unused = [name for name in _NAME_FIELDS if verbatim is not None and request.get(name)]
+    unused = [name for name in _NAME_FIELDS if verbatim_csr is not None and request.get(name)]
     warnings = {
-        _OUTLIVES_ISSUER_WARNING: contents.not_after > issuer.not_after,
-        _TRUNCATED: contents.not_after == issuer.not_after,
-        MISSING: signing_issuer.addresses.is_empty,
+        _OUTLIVES_ISSUER_WARNING: template.not_after > issuer.not_after,
+        _TRUNCATED_WARNING: template.not_after == issuer.not_after,
+        NO_AIA_WARNING: signing_issuer.urls.is_empty,
         _NO_SUBORDINATE_CAS: path_length == 0,
-        _CONSTRAINTS_NOT_COPIED: verbatim is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
+        _CONSTRAINTS_NOT_COPIED: verbatim_csr is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
         f"{', '.join(unused)} had no effect, because use_csr_values is set": bool(unused),
     }
     applicable_warnings = [text for text, applies in warnings.items() if applies]
@@ -128,23 +130,23 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
     signing_issuer = await select_issuer(engine, request)
     issuer = signing_issuer.issuer
     if request.get("require_matching_certificate_algorithms", False):
-        kinds = [get_key_spec(certificate.public_key()).type for certificate in (root, issuer.certificate)]
-        if kinds[0] != kinds[1]:
-            raise BadRequest(f"the certificate's key is of type {kinds[0]}, the issuer's of type {kinds[1]}")
+        key_types = [get_key_spec(certificate.public_key()).type for certificate in (root, issuer.certificate)]
+        if key_types[0] != key_types[1]:
+            raise BadRequest(f"the certificate's key is of type {key_types[0]}, the issuer's of type {key_types[1]}")
     copied_extensions = {
         oid: extension.encode() for oid, extension in root.extensions.items() if oid not in ISSUER_EXTENSIONS
     }
-    contents = CertificateTemplate(
+    template = CertificateTemplate(
         subject=root.subject.encoded,
         not_before=int(root.not_valid_before_utc.timestamp()),
         not_after=int(root.not_valid_after_utc.timestamp()),
-        extensions={**copied_extensions, **encode_url_extensions(signing_issuer.addresses)},
+        extensions={**copied_extensions, **encode_url_extensions(signing_issuer.urls)},
     )
     steps = signing_issuer.signer.sign_certificate(
-        contents, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
+        template, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
     )
     issued = await engine.run_steps(signing_issuer.signer.key, steps)
-    require_unrevoked_issuer(engine.view, signing_issuer.name)
+    require_unrevoked_issuer(engine.view, signing_issuer.issuer_id)
     return Response(data={"certificate": encode_pem("CERTIFICATE", issued.der), "issuing_ca": issuer.pem})
 
 
@@ -163,7 +165,7 @@ def _parse_root(text: str) -> ParsedCertificate:
     return certificate
 
 
-_INTERMEDIATE: Final[dict[str, Field]] = {
+_INTERMEDIATE_FIELDS: Final[dict[str, Field]] = {
     **FIELDS,
     **CA_FIELDS,
     **FORMAT_FIELDS,
@@ -178,7 +180,7 @@ _INTERMEDIATE: Final[dict[str, Field]] = {
         "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
     ),
 }
-_SELF_ISSUED: Final[dict[str, Field]] = {
+_SELF_ISSUED_FIELDS: Final[dict[str, Field]] = {
     "certificate": Text("The root in PEM.", required=True, syntax="file"),
     "require_matching_certificate_algorithms": Bool("Whether its key must be of the issuer's type."),
     "issuer_ref": Text(
@@ -190,7 +192,7 @@ PATHS = (
     *(
         Path(
             pattern,
-            fields=_INTERMEDIATE,
+            fields=_INTERMEDIATE_FIELDS,
             update=sign_intermediate,
             response_fields=responses.SIGNED,
             help="Sign the CSR of an intermediate.",
@@ -201,7 +203,7 @@ PATHS = (
     *(
         Path(
             pattern,
-            fields=_SELF_ISSUED,
+            fields=_SELF_ISSUED_FIELDS,
             update=sign_self_issued,
             sudo=True,
             response_fields=responses.SIGNED,

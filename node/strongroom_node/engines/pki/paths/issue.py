@@ -77,8 +77,8 @@ def _apply_key_type(request: Request, role: Role) -> Role:
             'role key type "any" not allowed for issuing certificates without providing key_type and/or key_bits '
             "request parameters"
         )
-    kind = keypair.parse_key_spec(request.fields["key_type"], request.get("key_bits", 0))
-    return msgspec.structs.replace(role, key_type=kind.type, key_bits=kind.bits)
+    key_spec = keypair.parse_key_spec(request.fields["key_type"], request.get("key_bits", 0))
+    return msgspec.structs.replace(role, key_type=key_spec.type, key_bits=key_spec.bits)
 
 
 async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
@@ -211,11 +211,13 @@ async def _issue_certificate(
     else:
         key = csr
     if csr is None or is_expensive(role, cert_request):
-        signing_issuer = resolve_signing_issuer(engine, signing_issuer.name)  # it may have been revoked in the meantime
+        signing_issuer = resolve_signing_issuer(
+            engine, signing_issuer.issuer_id
+        )  # it may have been revoked in the meantime
     steps = _build_response_data(request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim)
     data, store = await engine.run_steps(signing_issuer.signer.key, steps)
     if store is None and signing_issuer.signer.is_external:
-        require_unrevoked_issuer(engine.view, signing_issuer.name)
+        require_unrevoked_issuer(engine.view, signing_issuer.issuer_id)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
     response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
@@ -235,13 +237,13 @@ def _build_response_data(
 ) -> Steps[tuple[dict[str, Any], Write | None]]:
     """Sign a certificate for a CSR or a new key. Return the response data and the function that stores it."""
     if isinstance(key, CSR):
-        block, public, verbatim = None, key.key, key if is_verbatim else None
+        block, public, verbatim_csr = None, key.key, key if is_verbatim else None
     else:
         block = keypair.encode_key_block(key, request.get("private_key_format"))
-        public, verbatim = keypair.derive_public_der(key, block), None
+        public, verbatim_csr = keypair.derive_public_der(key, block), None
         yield None
     issued, store = yield from sign_certificate(
-        signing_issuer, role, approved, public, (request.get("role", ""), _get_display_name(request)), verbatim
+        signing_issuer, role, approved, public, (request.get("role", ""), _get_display_name(request)), verbatim_csr
     )
     yield None
     chain = format_certificates(signing_issuer.chain, without_roots=request.get("remove_roots_from_chain", False))
@@ -281,13 +283,13 @@ def _describe_dry_run(decision: ApprovedRequest | tuple[RuleViolation, ...]) -> 
         return Response(data={"would_issue": False, "refusals": violations})
     data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": decision.common_name}
     data |= {field: list(getattr(decision, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
-    data["others"] = [f"{number};UTF8:{value}" for number, value in decision.other_sans]
+    data["others"] = [f"{oid};UTF8:{value}" for oid, value in decision.other_sans]
     data["not_before"] = format_timestamp(decision.lifetime.not_before)
     data["not_after"] = format_timestamp(decision.lifetime.not_after)
     return Response(data=data, warnings=list(decision.warnings))
 
 
-_COMMON: Final[dict[str, Field]] = {
+_COMMON_FIELDS: Final[dict[str, Field]] = {
     **FIELDS,
     **FORMAT_FIELDS,
     "role": Text("Name of the role.", of="roles"),
@@ -296,14 +298,14 @@ _COMMON: Final[dict[str, Field]] = {
     "remove_roots_from_chain": Bool("Whether to omit the root from the chain."),
     "dry_run": Bool("Return what would be issued, or every reason for rejection, without issuing anything."),
 }
-_ISSUE: Final[dict[str, Field]] = {
-    **_COMMON,
+_ISSUE_FIELDS: Final[dict[str, Field]] = {
+    **_COMMON_FIELDS,
     "key_type": Text("Type of the new key, if the role allows any.", options=("rsa", "ec", "ed25519", "mldsa")),
     "key_bits": Int("Key size in bits; 0 for the key type's default."),
 }
-_SIGN: Final[dict[str, Field]] = {**_COMMON, "csr": CSR_FIELD}
-_VERBATIM: Final[dict[str, Field]] = {
-    **_SIGN,
+_SIGN_FIELDS: Final[dict[str, Field]] = {**_COMMON_FIELDS, "csr": CSR_FIELD}
+_VERBATIM_FIELDS: Final[dict[str, Field]] = {
+    **_SIGN_FIELDS,
     "issuer_ref": Text(
         "The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim.", of="issuers", label="Issuer"
     ),
@@ -319,24 +321,24 @@ _VERBATIM: Final[dict[str, Field]] = {
 _ROLE_IN_BODY: Final[dict[str, Field]] = {
     "role": Text("A role, if the caller may also use sign-verbatim/<role>.", of="roles")
 }
-_ISSUER: Final[dict[str, Field]] = {
+_ISSUER_FIELDS: Final[dict[str, Field]] = {
     "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", of="issuers", label="Issuer")
 }
 
 
-def _stores_certificate_or_lease(engine: PKIEngine, names: Mapping[str, str]) -> bool:
+def _stores_certificate_or_lease(engine: PKIEngine, captures: Mapping[str, str]) -> bool:
     """Return whether issuing with the URL's role writes a certificate or a lease to the store."""
-    name = names.get("role", "")
+    name = captures.get("role", "")
     role = ROLES.get(engine.view, name) if name else Role()
     return role is not None and (role.generate_lease or not role.no_store)
 
 
 def _build_paths() -> Iterator[Path]:
     """Yield each path twice: once for the role's issuer, and once with an issuer in the URL."""
-    for prefix, extra_fields in (("", {}), ("issuer/{issuer_ref}/", _ISSUER)):
+    for prefix, extra_fields in (("", {}), ("issuer/{issuer_ref}/", _ISSUER_FIELDS)):
         yield Path(
             prefix + "issue/{role}",
-            fields={**_ISSUE, **extra_fields},
+            fields={**_ISSUE_FIELDS, **extra_fields},
             update=issue,
             where=Where.ANY,
             writes=_stores_certificate_or_lease,
@@ -348,7 +350,7 @@ def _build_paths() -> Iterator[Path]:
         )
         yield Path(
             prefix + "sign/{role}",
-            fields={**_SIGN, **extra_fields},
+            fields={**_SIGN_FIELDS, **extra_fields},
             update=sign_csr,
             where=Where.ANY,
             writes=_stores_certificate_or_lease,
@@ -359,7 +361,7 @@ def _build_paths() -> Iterator[Path]:
         for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
             yield Path(
                 prefix + pattern,
-                fields={**_VERBATIM, **role, **extra_fields},
+                fields={**_VERBATIM_FIELDS, **role, **extra_fields},
                 update=sign_verbatim,
                 where=Where.ANY,
                 writes=_stores_certificate_or_lease,

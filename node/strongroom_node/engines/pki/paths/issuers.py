@@ -21,7 +21,7 @@ from strongroom_node.engines.pki.engine import (
 )
 from strongroom_node.engines.pki.formats import format_chain
 from strongroom_node.engines.pki.issuer_store import (
-    NO_CRL_SIGN,
+    NO_CRL_SIGN_WARNING,
     has_crl_sign,
     list_permitted_usages,
     precompute_chain_signatures,
@@ -30,7 +30,7 @@ from strongroom_node.engines.pki.issuer_store import (
     rename_in_directory,
     update_chains,
 )
-from strongroom_node.engines.pki.paths.urls import FIELDS as ADDRESS_FIELDS
+from strongroom_node.engines.pki.paths.urls import FIELDS as URL_FIELDS
 from strongroom_node.engines.pki.paths.urls import update_urls
 from strongroom_node.engines.pki.records import USAGES, CertificateURLs, Issuer, NameDirectory
 from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
@@ -48,13 +48,13 @@ from strongroom_storage.transaction import Transaction
 _ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed25519": "Ed25519"}
 
 
-def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
+def describe_issuer(engine: PKIEngine, issuer_id: str) -> dict[str, Any]:
     """Describe an issuer and its settings in Vault's response format."""
-    issuer = engine.get_issuer(name)
+    issuer = engine.get_issuer(issuer_id)
     stored = issuer.stored
     data: dict[str, Any] = {
-        "issuer_id": name,
-        "issuer_name": engine.get_issuer_directory().names.get(name, ""),
+        "issuer_id": issuer_id,
+        "issuer_name": engine.get_issuer_directory().names.get(issuer_id, ""),
         "key_id": stored.key,
         "certificate": issuer.pem + "\n",
         "ca_chain": [text + "\n" for text in format_chain(engine, issuer)],
@@ -75,8 +75,8 @@ def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer with its settings."""
-    name = engine.find_issuer_to_read(request.fields["issuer_ref"])
-    return Response(data=describe_issuer(engine, name))
+    issuer_id = engine.find_issuer_to_read(request.fields["issuer_ref"])
+    return Response(data=describe_issuer(engine, issuer_id))
 
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
@@ -84,12 +84,12 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     is_patch = request.operation is Operation.PATCH
     with engine.view.transaction() as tx:
         directory = load_directory(tx, ISSUER_DIRECTORY)
-        name = find_issuer(directory, request.fields["issuer_ref"])
-        issuer = load_issuer(tx, name)
+        issuer_id = find_issuer(directory, request.fields["issuer_ref"])
+        issuer = load_issuer(tx, issuer_id)
         usage = list_permitted_usages(issuer.certificate)
         after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request)
         if request.has("manual_chain"):
-            chain = _resolve_manual_chain(request.fields["manual_chain"], directory, name)
+            chain = _resolve_manual_chain(request.fields["manual_chain"], directory, issuer_id)
             after = msgspec.structs.replace(after, manual_chain=chain)
         if after.revoked and ISSUING in after.usage:
             raise BadRequest(
@@ -97,12 +97,12 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
                 "`usage` without issuing-certificates."
             )
         if request.has("issuer_name") or not is_patch:
-            rename_in_directory(tx, ISSUER_DIRECTORY, name, request.get("issuer_name", ""))
-        put_issuer(tx, name, after)
+            rename_in_directory(tx, ISSUER_DIRECTORY, issuer_id, request.get("issuer_name", ""))
+        put_issuer(tx, issuer_id, after)
     await tx.commit()
-    response = Response(data=describe_issuer(engine, name))
+    response = Response(data=describe_issuer(engine, issuer_id))
     if CRL_SIGNING in after.usage and not has_crl_sign(issuer.certificate):
-        response.warn(NO_CRL_SIGN.format(name))
+        response.warn(NO_CRL_SIGN_WARNING.format(issuer_id))
     if after.revocation_signature_algorithm not in {"", *(algorithms := _list_algorithms(issuer))}:
         response.warn(f"revocation_signature_algorithm has no effect: this key signs with {' or '.join(algorithms)}")
     return response
@@ -110,10 +110,10 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
 
 def _list_algorithms(issuer: LoadedIssuer) -> list[str]:
     """Return the signature algorithms that an issuer's key can use. A curve determines its hash."""
-    kind = get_key_spec(issuer.certificate.public_key())
-    if kind.type == "rsa":
+    key_spec = get_key_spec(issuer.certificate.public_key())
+    if key_spec.type == "rsa":
         return [name for name in ALGORITHMS if "RSA" in name]
-    return [select_algorithm(kind, RSASignatureOptions()).name]
+    return [select_algorithm(key_spec, RSASignatureOptions()).name]
 
 
 def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
@@ -165,31 +165,31 @@ def _resolve_manual_chain(references: list[str], directory: NameDirectory, own_i
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
     """Delete an issuer. Its key and the certificates that it issued remain."""
     reference = request.fields["issuer_ref"]
-    name = engine.get_issuer_directory().find(reference)
-    if name is None:
+    issuer_id = engine.get_issuer_directory().find(reference)
+    if issuer_id is None:
         return None
-    verified = await precompute_chain_signatures(engine, {}, [name])
+    signature_checks = await precompute_chain_signatures(engine, {}, [issuer_id])
     with engine.view.transaction() as tx:
-        name = find_issuer(load_directory(tx, ISSUER_DIRECTORY), reference)
-        was_default = remove_issuer(tx, name)
-        update_chains(tx, verified)
+        issuer_id = find_issuer(load_directory(tx, ISSUER_DIRECTORY), reference)
+        was_default = remove_issuer(tx, issuer_id)
+        update_chains(tx, signature_checks)
     await tx.commit()
     if was_default:
         return build_empty_response(
-            f"Deleted issuer {name} (via issuer_ref {reference}); this was configured as the default issuer. "
+            f"Deleted issuer {issuer_id} (via issuer_ref {reference}); this was configured as the default issuer. "
             "Operations without an explicit issuer will not work until a new default is configured."
         )
     return None
 
 
-def remove_issuer(tx: Transaction, name: str) -> bool:
+def remove_issuer(tx: Transaction, issuer_id: str) -> bool:
     """Delete an issuer and remove it from all manual chains. Return whether it was the default."""
-    tx.delete(ISSUERS + name)
-    was_default = remove_from_directory(tx, ISSUER_DIRECTORY, name)
+    tx.delete(ISSUERS + issuer_id)
+    was_default = remove_from_directory(tx, ISSUER_DIRECTORY, issuer_id)
     for other in load_directory(tx, ISSUER_DIRECTORY).names:
         stored = load_issuer(tx, other).stored
-        if name in stored.manual_chain:
-            chain = tuple(issuer_id for issuer_id in stored.manual_chain if issuer_id != name)
+        if issuer_id in stored.manual_chain:
+            chain = tuple(chain_id for chain_id in stored.manual_chain if chain_id != issuer_id)
             put_issuer(tx, other, msgspec.structs.replace(stored, manual_chain=chain))
     return was_default
 
@@ -198,8 +198,8 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
     """Permanently delete all issuers and keys."""
     with engine.view.transaction() as tx:
         for prefix, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
-            for name in load_directory(tx, path).names:
-                tx.delete(prefix + name)
+            for record_id in load_directory(tx, path).names:
+                tx.delete(prefix + record_id)
             follows_latest = load_directory(tx, path).follows_latest
             tx.put(path, records.encode(NameDirectory(follows_latest=follows_latest)))
     await tx.commit()
@@ -209,18 +209,18 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
 async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
     """List the IDs and names of issuers. No token is required, so that relying parties can call this."""
     directory = engine.get_issuer_directory()
-    names = directory.list_ids(*request.page)
-    issuers = {name: engine.get_issuer(name) for name in names}
+    issuer_ids = directory.list_ids(*request.page)
+    issuers = {issuer_id: engine.get_issuer(issuer_id) for issuer_id in issuer_ids}
     return listing(
-        names,
+        issuer_ids,
         {
-            name: {
-                "issuer_name": directory.names[name],
-                "is_default": name == directory.default,
+            issuer_id: {
+                "issuer_name": directory.names[issuer_id],
+                "is_default": issuer_id == directory.default,
                 "key_id": issuer.stored.key,
                 "serial_number": format_serial(issuer.certificate.serial_number),
             }
-            for name, issuer in issuers.items()
+            for issuer_id, issuer in issuers.items()
         },
     )
 
@@ -239,17 +239,17 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     reference = str(request.get("default", ""))
     with engine.view.transaction() as tx:
         directory = load_directory(tx, ISSUER_DIRECTORY)
-        name = directory.find(reference) if reference else directory.default
-        if name is None:
+        issuer_id = directory.find(reference) if reference else directory.default
+        if issuer_id is None:
             raise BadRequest(
                 f"Error resolving issuer reference: unable to find PKI issuer for reference: {reference[:64]}"
             )
         follows_latest = request.get("default_follows_latest_issuer", directory.follows_latest)
-        directory = msgspec.structs.replace(directory, default=name, follows_latest=follows_latest)
+        directory = msgspec.structs.replace(directory, default=issuer_id, follows_latest=follows_latest)
         tx.put(ISSUER_DIRECTORY, records.encode(directory))
     await tx.commit()
     response = _describe_config(directory)
-    if name and not engine.get_issuer(name).stored.key:
+    if issuer_id and not engine.get_issuer(issuer_id).stored.key:
         response.warn(
             "This selected default issuer has no key associated with it. Some operations like issuing certificates and "
             "signing CRLs will be unavailable with the requested default issuer until a key is imported or the default "
@@ -270,7 +270,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "manual_chain": StringList("The chain in responses: `self`, then IDs or names. Built automatically if empty."),
     "revocation_signature_algorithm": Text("Signature algorithm for CRLs. Default: chosen by the key type."),
     "enable_aia_url_templating": Bool("Whether to expand templates such as `{{issuer_id}}` in the URLs."),
-    **ADDRESS_FIELDS,
+    **URL_FIELDS,
 }
 _CONFIG_FIELDS: Final[dict[str, Field]] = {
     "default": Text("ID or name of the default issuer.", of="issuers"),

@@ -39,15 +39,15 @@ _UNUSED_FIELDS: Final = {"existing": ("key_type", "key_bits", "key_name"), "kms"
 
 def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
     """Resolve `default`, an ID or a name, and return the key's ID and the key. Raises BadRequest."""
-    name = engine.get_key_directory().find(reference)
-    key = None if name is None else engine.view.get_checked(KEYS + name, LoadedKey)
-    if name is None or key is None:
+    key_id = engine.get_key_directory().find(reference)
+    key = None if key_id is None else engine.view.get_checked(KEYS + key_id, LoadedKey)
+    if key_id is None or key is None:
         raise BadRequest(f"unable to find PKI key for reference: {reference[:64]}")
-    return name, key
+    return key_id, key
 
 
-def _describe_key(engine: PKIEngine, name: str, key: LoadedKey) -> dict[str, Any]:
-    data = {"key_id": name, "key_name": engine.get_key_directory().names.get(name, "")}
+def _describe_key(engine: PKIEngine, key_id: str, key: LoadedKey) -> dict[str, Any]:
+    data = {"key_id": key_id, "key_name": engine.get_key_directory().names.get(key_id, "")}
     if key.stored.external_key_ref:
         return data | {"key_type": EXTERNAL_KEY_TYPE, "external_key_ref": key.stored.external_key_ref}
     return data | {"key_type": keypair.get_key_type(key.signing_key)}
@@ -77,12 +77,12 @@ async def create_ca_key(engine: PKIEngine, request: Request, source: str) -> key
     if source == "kms":
         engine.require_active()
         return keypair.pin_external_key(reference, await engine.system.external_keys.fetch_public_key(reference))
-    kind = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"))
-    if kind.type == "any":
+    key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"))
+    if key_spec.type == "any":
         raise BadRequest("unknown key type any")
     engine.require_active()
-    engine.check_key_type_is_readable(kind.type)
-    return await generate_private_key(engine, kind)
+    engine.check_key_type_is_readable(key_spec.type)
+    return await generate_private_key(engine, key_spec)
 
 
 def list_unused_key_warnings(request: Request, source: str) -> list[str]:
@@ -92,28 +92,28 @@ def list_unused_key_warnings(request: Request, source: str) -> list[str]:
     return [f"{', '.join(unused)} had no effect, because {kind} key was used"] if unused else []
 
 
-async def generate_private_key(engine: PKIEngine, kind: KeySpec) -> keypair.PrivateKey:
+async def generate_private_key(engine: PKIEngine, key_spec: KeySpec) -> keypair.PrivateKey:
     """Generate a private key, off the event loop for RSA and ML-DSA."""
-    if kind.type == "rsa":
-        return await engine.system.run_long(keypair.generate_key, kind)
-    if kind.type == "mldsa":
-        return await engine.system.run_blocking(keypair.generate_key, kind)
-    return await engine.batch_scheduler.run(keypair.generate_key, kind)
+    if key_spec.type == "rsa":
+        return await engine.system.run_long(keypair.generate_key, key_spec)
+    if key_spec.type == "mldsa":
+        return await engine.system.run_blocking(keypair.generate_key, key_spec)
+    return await engine.batch_scheduler.run(keypair.generate_key, key_spec)
 
 
 async def _store_key(engine: PKIEngine, request: Request, key: keypair.SigningKey) -> Response:
     """Store a key, and build the first CRL of the issuers that were waiting for it."""
     with engine.view.transaction() as tx:
-        added, is_new = add_key(tx, key, request.get("key_name", ""))
-        name = load_directory(tx, KEY_DIRECTORY).names[added]
+        key_id, is_new = add_key(tx, key, request.get("key_name", ""))
+        name = load_directory(tx, KEY_DIRECTORY).names[key_id]
     await tx.commit()
-    data = {"key_id": added, "key_name": name, "key_type": keypair.get_key_type(key.public_key())}
+    data = {"key_id": key_id, "key_name": name, "key_type": keypair.get_key_type(key.public_key())}
     if isinstance(key, keypair.ExternalKey):
         data["external_key_ref"] = key.reference
     elif request.relative == "keys/generate/exported":
         data["private_key"] = keypair.encode_key_pem(key, "") + "\n"
-    response = Response(data=data, warnings=await publish_missing_crls(engine, added))
-    response.warnings += list_crl_sign_warnings(engine, {added})
+    response = Response(data=data, warnings=await publish_missing_crls(engine, key_id))
+    response.warnings += list_crl_sign_warnings(engine, {key_id})
     if not is_new:
         response.warn("Key already imported, use key/ endpoint to update name.")
     return response
@@ -136,37 +136,37 @@ async def import_key(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """Return a key's metadata. The private key is never returned."""
-    name, key = resolve_key(engine, request.fields["key_ref"])
+    key_id, key = resolve_key(engine, request.fields["key_ref"])
     public: Any = key.signing_key.public_key()
     identifier = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")
-    return Response(data={**_describe_key(engine, name, key), "subject_key_id": identifier})
+    return Response(data={**_describe_key(engine, key_id, key), "subject_key_id": identifier})
 
 
 async def rename(engine: PKIEngine, request: Request) -> Response | None:
     """Rename a key."""
-    name, key = resolve_key(engine, request.fields["key_ref"])
+    key_id, key = resolve_key(engine, request.fields["key_ref"])
     with engine.view.transaction() as tx:
         if request.has("key_name"):
-            rename_in_directory(tx, KEY_DIRECTORY, name, request.fields["key_name"])
+            rename_in_directory(tx, KEY_DIRECTORY, key_id, request.fields["key_name"])
     await tx.commit()
-    return Response(data=_describe_key(engine, name, key))
+    return Response(data=_describe_key(engine, key_id, key))
 
 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
     """Permanently delete a key. Raises BadRequest if an issuer uses it."""
-    name = engine.get_key_directory().find(request.fields["key_ref"])
-    if name is None:
+    key_id = engine.get_key_directory().find(request.fields["key_ref"])
+    if key_id is None:
         return None
     with engine.view.transaction() as tx:
         for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names:
-            if load_issuer(tx, issuer_id).stored.key == name:
+            if load_issuer(tx, issuer_id).stored.key == key_id:
                 raise BadRequest(f"Failed to Delete Key.  Key in Use by Issuer: {issuer_id}; delete that issuer first")
-        tx.delete(KEYS + name)
-        was_default = remove_from_directory(tx, KEY_DIRECTORY, name)
+        tx.delete(KEYS + key_id)
+        was_default = remove_from_directory(tx, KEY_DIRECTORY, key_id)
     await tx.commit()
     if was_default:
         return build_empty_response(
-            f"Deleted key {name} (via key_ref {request.fields['key_ref']}); this was configured as the default key. "
+            f"Deleted key {key_id} (via key_ref {request.fields['key_ref']}); this was configured as the default key. "
             "Operations without an explicit key will not work until a new default is configured."
         )
     return None
@@ -175,9 +175,13 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
     """List the IDs and names of keys."""
     directory = engine.get_key_directory()
-    names = directory.list_ids(*request.page)
+    key_ids = directory.list_ids(*request.page)
     return listing(
-        names, {name: {"key_name": directory.names[name], "is_default": name == directory.default} for name in names}
+        key_ids,
+        {
+            key_id: {"key_name": directory.names[key_id], "is_default": key_id == directory.default}
+            for key_id in key_ids
+        },
     )
 
 
@@ -191,12 +195,12 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     reference = str(request.get("default", ""))
     if not reference:
         raise BadRequest("Invalid key specification; must be non-empty and can't be 'default'")
-    name, _ = resolve_key(engine, reference)
+    key_id, _ = resolve_key(engine, reference)
     with engine.view.transaction() as tx:
-        directory = msgspec.structs.replace(load_directory(tx, KEY_DIRECTORY), default=name)
+        directory = msgspec.structs.replace(load_directory(tx, KEY_DIRECTORY), default=key_id)
         tx.put(KEY_DIRECTORY, records.encode(directory))
     await tx.commit()
-    return Response(data={"default": name})
+    return Response(data={"default": key_id})
 
 
 KEY_FIELDS: Final[dict[str, Field]] = {

@@ -37,7 +37,7 @@ CACHE_ENTRIES_MAX: Final = 5_000
 """Maximum number of cached responses (2 MB). The cache is cleared when it is full."""
 
 EXTERNAL_WAITERS_MAX: Final = 256
-"""Requests of a mount that wait for their turn at an external key. Further ones get `tryLater`."""
+"""Requests of a mount that queue for an external key. Further ones get `tryLater`."""
 EXTERNAL_WAIT_SECONDS: Final = 5.0
 """How long each of them waits. OCSP clients give up after 10 to 15 s."""
 
@@ -146,8 +146,8 @@ def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
 
 def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIssuer | None:
     """Find the issuer that matches the request's issuer name hash and issuer key hash."""
-    for name in engine.get_issuer_directory().names:
-        issuer = engine.get_issuer(name)
+    for issuer_id in engine.get_issuer_directory().names:
+        issuer = engine.get_issuer(issuer_id)
         if issuer.compute_ocsp_hashes(ocsp_request.hash_algorithm) == (
             ocsp_request.issuer_name_hash,
             ocsp_request.issuer_key_hash,

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.crl_publisher import RevocationSigner, get_revocation_signer
 from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
-from strongroom_node.engines.pki.paths.crl import LABEL
+from strongroom_node.engines.pki.paths.crl import CRL_PEM_LABEL
 from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import IncrementalSigner
@@ -129,16 +129,16 @@ def _parse_extensions(value: object) -> Extensions:
     parsed: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
     for raw_extension in _require_objects(value, "extensions"):
         try:
-            kind = x509.ObjectIdentifier(str(raw_extension.get("id", "")))
+            oid = x509.ObjectIdentifier(str(raw_extension.get("id", "")))
             content = decode_base64(str(raw_extension.get("value", "")))
         except (ValueError, Base64Invalid):
             raise BadRequest("an extension needs an id, such as 1.2.3.4, and a value in base64") from None
-        if kind in _GENERATED_EXTENSIONS:
-            raise BadRequest(f"the extension {kind.dotted_string} is reserved: it is added to the CRL automatically")
-        if kind in parsed:
-            raise BadRequest(f"duplicate extension id: {kind.dotted_string}")
+        if oid in _GENERATED_EXTENSIONS:
+            raise BadRequest(f"the extension {oid.dotted_string} is reserved: it is added to the CRL automatically")
+        if oid in parsed:
+            raise BadRequest(f"duplicate extension id: {oid.dotted_string}")
         is_critical = str(raw_extension.get("critical", "")).lower() in {"true", "1", "t"}
-        parsed[kind] = x509.Extension(kind, is_critical, x509.UnrecognizedExtension(kind, content))
+        parsed[oid] = x509.Extension(oid, is_critical, x509.UnrecognizedExtension(oid, content))
     return list(parsed.values())
 
 
@@ -148,7 +148,10 @@ def _check_entry_count(length: int) -> None:
 
 
 async def _handle_signing_request(
-    engine: PKIEngine, request: Request, read: Callable[..., tuple[CRLEntries, Extensions, list[str]]], *inputs: object
+    engine: PKIEngine,
+    request: Request,
+    parse_entries: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
+    *inputs: object,
 ) -> Response:
     """Validate the common fields, then read the entries and sign the CRL off the event loop."""
     output_format = str(request.get("format")).lower()
@@ -171,12 +174,13 @@ async def _handle_signing_request(
         generated_extensions.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
     body, incremental_signer, warnings = await engine.system.run_long(
-        _prepare_crl, revocation_signer, generated_extensions, (now, now + seconds), read, inputs
+        _prepare_crl, revocation_signer, generated_extensions, (now, now + seconds), parse_entries, inputs
     )
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
     der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER), signature)
     return Response(
-        data={"crl": encode_base64(der) if output_format == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
+        data={"crl": encode_base64(der) if output_format == "der" else encode_pem(CRL_PEM_LABEL, der) + "\n"},
+        warnings=warnings,
     )
 
 
@@ -184,11 +188,11 @@ def _prepare_crl(
     revocation_signer: RevocationSigner,
     generated_extensions: list[x509.ExtensionType],
     times: tuple[int, int],
-    read: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
+    parse_entries: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
     inputs: tuple[object, ...],
 ) -> tuple[bytes, IncrementalSigner, list[str]]:
     """Encode and hash the TBSCertList, and return it with its signer and any warnings. Raises BadRequest."""
-    entries, extra_extensions, warnings = read(*inputs)
+    entries, extra_extensions, warnings = parse_entries(*inputs)
     extensions = [
         x509.Extension(extension.oid, isinstance(extension, x509.DeltaCRLIndicator), extension)
         for extension in generated_extensions
@@ -207,9 +211,9 @@ def _prepare_crl(
     return body, incremental_signer, warnings
 
 
-_COMMON: Final[dict[str, Field]] = {
+_COMMON_FIELDS: Final[dict[str, Field]] = {
     "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer"),
-    "crl_number": Int("The list's number."),
+    "crl_number": Int("The CRL number."),
     "delta_crl_base_number": Int("Number of the base CRL for a delta CRL; -1 for a complete CRL.", default=-1),
     "next_update": Text("Validity period of the CRL.", default="72h"),
     "format": Text("pem, or der for base64-encoded DER.", default="pem", options=("pem", "der")),
@@ -219,7 +223,7 @@ PATHS = (
     Path(
         "issuer/{issuer_ref}/resign-crls",
         fields={
-            **_COMMON,
+            **_COMMON_FIELDS,
             "crls": StringList("CRLs in PEM, signed by this issuer's key.", max_length=BULK_LENGTH_MAX),
         },
         update=resign_crls,
@@ -232,7 +236,7 @@ PATHS = (
     Path(
         "issuer/{issuer_ref}/sign-revocation-list",
         fields={
-            **_COMMON,
+            **_COMMON_FIELDS,
             "revoked_certs": AnyValue(
                 "Entries: serial_number, revocation_time and extensions of each.",
                 max_length=BULK_LENGTH_MAX,

@@ -50,20 +50,20 @@ _KEY_MISMATCH: Final = "provided private key does not match certificate's public
 _ISSUER_DELETED: Final = (
     "The certificate's issuer was deleted, so no CRL can list it. It will be revoked when you import that issuer again."
 )
-DEFERRED: Final = "deferred-revocation/"
+DEFERRED_REVOCATIONS: Final = "deferred-revocation/"
 
 _log = structlog.get_logger("pki")
 
 
 async def revoke(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke a certificate, identified by its serial number or given in PEM if it was not stored."""
-    certificate, issuer = await _find_certificate(engine, request)
-    return await _revoke_or_defer(engine, certificate, issuer)
+    certificate, issuer_id = await _find_certificate(engine, request)
+    return await _revoke_or_defer(engine, certificate, issuer_id)
 
 
 async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke a certificate for a caller who proves possession of its private key."""
-    certificate, issuer = await _find_certificate(engine, request)
+    certificate, issuer_id = await _find_certificate(engine, request)
     try:
         blocks = [
             block for block in parse_pem_blocks(request.get("private_key", "")) if block.label in keypair.PRIVATE_LABELS
@@ -83,16 +83,16 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
         raise BadRequest(_KEY_MISMATCH)
     # Equal public keys prove nothing: a private key can be forged around any certificate's public key.
     await engine.run(private, keypair.validate_private, private)
-    return await _revoke_or_defer(engine, certificate, issuer)
+    return await _revoke_or_defer(engine, certificate, issuer_id)
 
 
-async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, issuer: str) -> Response | None:
+async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, issuer_id: str) -> Response | None:
     """Revoke a certificate, or defer that if its issuer was deleted. Terraform's `destroy` needs a success."""
     try:
-        return await revoke_certificate(engine, certificate, issuer)
+        return await revoke_certificate(engine, certificate, issuer_id)
     except IssuerMissing:
         with engine.view.transaction() as tx:
-            tx.put(DEFERRED + format_serial_key(certificate.serial_number), b"")
+            tx.put(DEFERRED_REVOCATIONS + format_serial_key(certificate.serial_number), b"")
         await tx.commit()
         return Response(warnings=[_ISSUER_DELETED])
 
@@ -100,7 +100,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
 async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
     """Revoke the deferred certificates whose issuer has been imported again, and return the warnings."""
     warnings: list[str] = []
-    for serial in engine.view.list_page(DEFERRED):
+    for serial in engine.view.list_page(DEFERRED_REVOCATIONS):
         try:
             if stored := find_stored_certificate(engine, int(serial, 16)):
                 await revoke_certificate(engine, *stored)
@@ -109,23 +109,23 @@ async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
         except BadRequest as error:
             warnings.append(f"the deferred revocation of {format_serial(int(serial, 16))} failed: {error}")
         with engine.view.transaction() as tx:
-            tx.delete(DEFERRED + serial)
+            tx.delete(DEFERRED_REVOCATIONS + serial)
         await tx.commit()
     return warnings
 
 
 async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[ParsedCertificate, str]:
     """Return the certificate that a request names, and the id of its issuer. Raises BadRequest."""
-    number, text = str(request.get("serial_number", "")), str(request.get("certificate", ""))
-    if not number and not text:
+    serial_text, text = str(request.get("serial_number", "")), str(request.get("certificate", ""))
+    if not serial_text and not text:
         raise BadRequest("The serial number or certificate to revoke must be provided.")
-    if number and text:
+    if serial_text and text:
         raise BadRequest("Must provide either the certificate or the serial to revoke; not both.")
-    if number:
-        serial = parse_serial(number)
+    if serial_text:
+        serial = parse_serial(serial_text)
         match = None if serial is None else find_stored_certificate(engine, serial)
         if match is None:
-            raise BadRequest(f"certificate with serial {number[:64]} not found.")
+            raise BadRequest(f"certificate with serial {serial_text[:64]} not found.")
         return match
     text = require_pem_field(request, "certificate", "certificate data")
     block = select_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
@@ -135,40 +135,40 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
         raise BadRequest(f"certificate cannot be read: {error}") from None
     if (match := find_stored_certificate(engine, certificate.serial_number)) and match[0] == certificate:
         return match
-    issuer = await find_signing_issuer(engine, certificate)
+    issuer_id = await find_signing_issuer(engine, certificate)
     request.stores_input = not engine.view.index_of(CERTIFICATES + format_serial_key(certificate.serial_number))
-    return certificate, issuer
+    return certificate, issuer_id
 
 
 async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke an issuer: it can no longer issue, and its parent CA lists it on a CRL if that CA is in this mount."""
     with engine.view.transaction() as tx:
         directory = load_directory(tx, ISSUER_DIRECTORY)
-        name = find_issuer(directory, request.fields["issuer_ref"])
-        issuer = load_issuer(tx, name)
-        revoked = issuer.stored.revoked or engine.now()
+        issuer_id = find_issuer(directory, request.fields["issuer_ref"])
+        issuer = load_issuer(tx, issuer_id)
+        revoked_at = issuer.stored.revoked or engine.now()
         if not issuer.stored.revoked:
             usage = tuple(allowed_usage for allowed_usage in issuer.stored.usage if allowed_usage != ISSUING)
-            put_issuer(tx, name, msgspec.structs.replace(issuer.stored, revoked=revoked, usage=usage))
-        parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked)
+            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, revoked=revoked_at, usage=usage))
+        parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked_at)
     await tx.commit()
     if parent_ca_id:
         warnings += await ensure_on_crl(
             engine, parent_ca_id, issuer.not_after, format_serial_key(issuer.certificate.serial_number)
         )
-    return Response(data=describe_issuer(engine, name), warnings=warnings)
+    return Response(data=describe_issuer(engine, issuer_id), warnings=warnings)
 
 
 def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tuple[str, list[str]]:
     """Record an issuer's revocation with its parent CA. Return that CA's ID ("" if not possible) and warnings."""
     if len(issuer.stored.chain) < 2:
         return "", ["The CA that signed this issuer is not in this mount: revoke the certificate at that CA too."]
-    signer, serial = issuer.stored.chain[1], issuer.certificate.serial_number
-    ca_id = load_issuer(tx, signer).ca_id
+    parent_id, serial = issuer.stored.chain[1], issuer.certificate.serial_number
+    ca_id = load_issuer(tx, parent_id).ca_id
     before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
     if before is None:
         record_revocation(
-            tx, serial, RevocationRecord(ca_id=ca_id, time=now, not_after=issuer.not_after, issuer=signer)
+            tx, serial, RevocationRecord(ca_id=ca_id, time=now, not_after=issuer.not_after, issuer=parent_id)
         )
     elif before.ca_id != ca_id:
         return "", [SERIAL_CONFLICT]

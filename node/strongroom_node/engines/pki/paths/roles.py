@@ -93,7 +93,7 @@ def validate_role(role: Role) -> Role:
         raise BadRequest(f"unknown serial_number_source {role.serial_number_source[:64]}: use json-csr or json")
     if role.ttl > role.max_ttl > 0:
         raise BadRequest('"ttl" value must be less than "max_ttl" value')
-    kind, hash_bits = parse_key_spec(role.key_type, role.key_bits), role.signature_bits
+    key_spec, hash_bits = parse_key_spec(role.key_type, role.key_bits), role.signature_bits
     for text in role.ext_key_usage_oids:
         parse_oid(text)
     for text in role.policy_identifiers:
@@ -102,9 +102,11 @@ def validate_role(role: Role) -> Role:
     _check_times(role)
     return msgspec.structs.replace(
         role,
-        key_bits=kind.bits,
-        unused_key_bits=0 if kind.bits else role.key_bits,
-        signature_bits=hash_bits if hash_bits == 0 or hash_bits in HASHES else validate_hash_bits(kind.type, hash_bits),
+        key_bits=key_spec.bits,
+        unused_key_bits=0 if key_spec.bits else role.key_bits,
+        signature_bits=hash_bits
+        if hash_bits == 0 or hash_bits in HASHES
+        else validate_hash_bits(key_spec.type, hash_bits),
         generate_lease=role.generate_lease and not role.no_store,
         issuer_ref=role.issuer_ref or "default",
         cn_validations=_parse_cn_validations(role.cn_validations),

@@ -24,7 +24,7 @@ from strongroom_node.engines.pki.issuance import evaluate_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
 from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_warnings
 from strongroom_node.engines.pki.paths.topics import TOPICS
-from strongroom_node.engines.pki.paths.urls import MISSING
+from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
 from strongroom_node.engines.pki.url_templates import expand_urls
 from strongroom_node.engines.pki.x509 import keypair
@@ -42,7 +42,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_KINDS: Final = ("internal", "exported", "existing", "kms")
+_KEY_SOURCES: Final = ("internal", "exported", "existing", "kms")
 _CROSS_SIGN: Final = "intermediate/cross-sign"
 
 
@@ -54,7 +54,7 @@ def _get_key_source(request: Request) -> str:
 async def _generate_or_load_key(engine: PKIEngine, request: Request) -> SigningKey:
     """Generate the key of a new CA, or return an existing or external one. Raises RequestError."""
     source = _get_key_source(request)
-    if source not in _KINDS:
+    if source not in _KEY_SOURCES:
         raise BadRequest('the "exported" path parameter must be "internal", "existing", exported" or "kms"')
     return await create_ca_key(engine, request, source)
 
@@ -73,9 +73,9 @@ def list_issuer_certificates(engine: PKIEngine) -> list[ParsedCertificate]:
     return [engine.get_issuer(issuer_id).certificate for issuer_id in engine.get_issuer_directory().names]
 
 
-def _create_signer(contents: CertificateTemplate, key: SigningKey) -> CASigner:
+def _create_signer(template: CertificateTemplate, key: SigningKey) -> CASigner:
     key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
-    return CASigner(DistinguishedName(contents.subject), key, key_id)
+    return CASigner(DistinguishedName(template.subject), key, key_id)
 
 
 def _list_key_warnings(request: Request) -> list[str]:
@@ -93,31 +93,31 @@ def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
 async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     """Generate a self-signed root CA."""
     output_format, role = check_format(request.get("format")), build_ca_role(request)
-    name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
+    issuer_name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
     approved, urls = await _check_names(engine, request, role), _resolve_root_urls(engine)
-    contents, _ = await engine.system.run_blocking(build_ca_template, request, role, approved, urls)
+    template, _ = await engine.system.run_blocking(build_ca_template, request, role, approved, urls)
     key = await _generate_or_load_key(engine, request)
     key_der = keypair.encode_public_der(key.public_key())
-    contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
-    signer = _create_signer(contents, key)
+    template = reuse_subject_encoding(template, key_der, list_issuer_certificates(engine))
+    signer = _create_signer(template, key)
     options = _parse_signing_options(request, signer)
     issued = await engine.run_steps(
-        key, signer.sign_certificate(contents, generate_serial(engine.now()), key_der, options)
+        key, signer.sign_certificate(template, generate_serial(engine.now()), key_der, options)
     )
     certificate = ParsedCertificate(issued.der)
     with engine.view.transaction() as tx:
         key_id, _ = add_key(tx, key, request.get("key_name", ""))
-        issuer, _ = add_issuer(tx, certificate, name, signer.get_algorithm(options).name)
-        put_certificate(tx, build_storage_entries(issued, issuer, extract_indexed_names(certificate)))
+        issuer_id, _ = add_issuer(tx, certificate, issuer_name, signer.get_algorithm(options).name)
+        put_certificate(tx, build_storage_entries(issued, issuer_id, extract_indexed_names(certificate)))
         key_name = load_directory(tx, KEY_DIRECTORY).names[key_id]
     await tx.commit()
     warnings = await publish_missing_crls(engine, key_id)
     data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), output_format)
     _add_private_key_if_exported(data, request, key, output_format)
-    data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key_id, "key_name": key_name}
+    data |= {"issuer_id": issuer_id, "issuer_name": issuer_name, "key_id": key_id, "key_name": key_name}
     warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
     response = Response(data=data, warnings=warnings)
-    _add_root_warnings(response, contents, urls)
+    _add_root_warnings(response, template, urls)
     return response
 
 
@@ -135,18 +135,18 @@ def _add_private_key_if_exported(data: dict[str, Any], request: Request, key: Si
         add_private_key(data, block, keypair.get_key_type(key), output_format)
 
 
-def _add_root_warnings(response: Response, contents: CertificateTemplate, urls: CertificateURLs) -> None:
-    if contents.subject == EMPTY_NAME.encoded:
+def _add_root_warnings(response: Response, template: CertificateTemplate, urls: CertificateURLs) -> None:
+    if template.subject == EMPTY_NAME.encoded:
         response.warn(
             "This issuer certificate has no subject; many clients will reject the certificates that it issues."
         )
     if urls.is_empty:
-        response.warn(MISSING)
+        response.warn(NO_AIA_WARNING)
 
 
 def _parse_signing_options(request: Request, signer: CASigner) -> RSASignatureOptions:
     return RSASignatureOptions(
-        keypair.validate_hash_bits(signer.kind.type, request.get("signature_bits")), request.get("use_pss", False)
+        keypair.validate_hash_bits(signer.key_spec.type, request.get("signature_bits")), request.get("use_pss", False)
     )
 
 
@@ -154,12 +154,12 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     """Generate the CSR of an intermediate CA, for another CA to sign."""
     output_format, role = check_format(request.get("format")), build_ca_role(request)
     approved = await _check_names(engine, request, role)
-    contents = await engine.system.run_blocking(build_csr_template, request, role, approved)
+    template = await engine.system.run_blocking(build_csr_template, request, role, approved)
     key = await _generate_or_load_key(engine, request)
     key_der = keypair.encode_public_der(key.public_key())
-    contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
-    signer = _create_signer(contents, key)
-    csr = await engine.run_steps(key, signer.sign_csr(contents.extensions, _parse_signing_options(request, signer)))
+    template = reuse_subject_encoding(template, key_der, list_issuer_certificates(engine))
+    signer = _create_signer(template, key)
+    csr = await engine.run_steps(key, signer.sign_csr(template.extensions, _parse_signing_options(request, signer)))
     with engine.view.transaction() as tx:
         key_id, _ = add_key(tx, key, request.get("key_name", ""))
     await tx.commit()
@@ -171,17 +171,17 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
         data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key_id, **data}
     )
     response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
-    if ExtensionOID.NAME_CONSTRAINTS in contents.extensions or request.get("max_path_length", -1) >= 0:
+    if ExtensionOID.NAME_CONSTRAINTS in template.extensions or request.get("max_path_length", -1) >= 0:
         response.warn("The CSR only requests its constraints: sign it with use_csr_values=true, or repeat them there.")
     if engine.get_mount_urls().is_empty:
         response.warn(
-            f"{MISSING} Since this certificate is an intermediate, it might be useful to regenerate this certificate "
-            "after fixing this problem for the root mount."
+            f"{NO_AIA_WARNING} Since this certificate is an intermediate, it might be useful to regenerate this "
+            "certificate after fixing this problem for the root mount."
         )
     return response
 
 
-_NEW_KEY: Final[dict[str, Field]] = {
+_NEW_KEY_FIELDS: Final[dict[str, Field]] = {
     **KEY_FIELDS,
     **FIELDS,
     **CA_FIELDS,
@@ -189,15 +189,15 @@ _NEW_KEY: Final[dict[str, Field]] = {
     "exported": Text(
         "`internal`, `exported` to return the private key once, `existing` to use the key of `key_ref`, or `kms` to "
         "use that of `external_key_ref`.",
-        choices=_KINDS,
+        choices=_KEY_SOURCES,
         label="Private key",
     ),
     "key_ref": Text("The key that is used: `default`, its ID or its name.", default="default", of="keys", label="Key"),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
-_ROOT: Final[dict[str, Field]] = {
-    **_NEW_KEY,
+_ROOT_FIELDS: Final[dict[str, Field]] = {
+    **_NEW_KEY_FIELDS,
     "ttl": Duration(
         "TTL of the CA, up to the mount's max lease TTL. It must outlast the certificates that it issues, "
         "so the default, the mount's default lease TTL, is usually too short.",
@@ -205,8 +205,8 @@ _ROOT: Final[dict[str, Field]] = {
     ),
     "issuer_name": Text("Name of the issuer.", common=True),
 }
-_CSR: Final[dict[str, Field]] = {
-    **_NEW_KEY,
+_CSR_FIELDS: Final[dict[str, Field]] = {
+    **_NEW_KEY_FIELDS,
     "add_basic_constraints": Bool("Whether to add CA basic constraints to the CSR, which some signing CAs require."),
 }
 
@@ -214,7 +214,7 @@ _CSR: Final[dict[str, Field]] = {
 def _declare_root_path(pattern: str, *, title: str = "", unlisted: bool = False) -> Path:
     return Path(
         pattern,
-        fields=_ROOT,
+        fields=_ROOT_FIELDS,
         update=generate_root,
         response_fields=responses.ROOT,
         help="Generate a root CA.",
@@ -228,7 +228,7 @@ def _declare_root_path(pattern: str, *, title: str = "", unlisted: bool = False)
 def _declare_csr_path(pattern: str, *, unlisted: bool = False) -> Path:
     return Path(
         pattern,
-        fields=_CSR,
+        fields=_CSR_FIELDS,
         update=generate_csr,
         response_fields=responses.CSR,
         help="Generate a CSR for an intermediate CA.",
@@ -247,7 +247,10 @@ PATHS = (
     _declare_csr_path("issuers/generate/intermediate/{exported}", unlisted=True),
     Path(
         _CROSS_SIGN,
-        fields={**_CSR, "exported": Ignored("this path always uses the existing key of key_ref", default="existing")},
+        fields={
+            **_CSR_FIELDS,
+            "exported": Ignored("this path always uses the existing key of key_ref", default="existing"),
+        },
         update=generate_csr,
         response_fields=responses.CSR,
         help="Generate a CSR for an existing key, for another CA to cross-sign.",

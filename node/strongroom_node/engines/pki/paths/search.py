@@ -96,34 +96,38 @@ def _describe_certificate(
 async def search(engine: PKIEngine, request: Request) -> Response | None:
     """Return a page of matching certificates. If the search is incomplete, `after` is the cursor to continue from."""
     now, limit = engine.now(), min(max(1, request.get("limit")), DETAILS_MAX)
-    until = _parse_time_field(request, "ends_before")
-    issuer = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
+    expires_before = _parse_time_field(request, "ends_before")
+    issuer_id = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
     results: dict[str, dict[str, Any]] = {}
-    last, seen_serials, latest = "", set[str](), dict[str, list[str]]()
+    next_cursor, seen_serials, latest_serials_by_name = "", set[str](), dict[str, list[str]]()
     for number, cursor in enumerate(_scan_index(engine, request, now)):
         if len(results) == limit or number == DETAILS_MAX:
             break
-        last, serial = cursor, cursor.rpartition("/")[2]
+        next_cursor, serial = cursor, cursor.rpartition("/")[2]
         packed = None if serial in seen_serials else engine.view.get(CERTIFICATES + serial)
         seen_serials.add(serial)
         if packed is None:
             continue
         stored = records.decode_certificate(packed)
-        if (issuer and stored.issuer != issuer) or (request.has("role") and stored.role != request.fields["role"]):
+        if (issuer_id and stored.issuer != issuer_id) or (
+            request.has("role") and stored.role != request.fields["role"]
+        ):
             continue
         certificate = ParsedCertificate(stored.certificate)
         not_after = int(certificate.not_valid_after_utc.timestamp())
-        if not_after < now or (until and not_after >= until):
-            if until and not request.has("name"):
-                last = ""
+        if not_after < now or (expires_before and not_after >= expires_before):
+            if expires_before and not request.has("name"):
+                next_cursor = ""
                 break  # the remaining certificates expire even later
             continue
-        if request.get("unreplaced", False) and _has_newer_certificate(engine, certificate, not_after, latest):
+        if request.get("unreplaced", False) and _has_newer_certificate(
+            engine, certificate, not_after, latest_serials_by_name
+        ):
             continue
         results[format_serial(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
     else:
-        last = ""
-    return Response(data={"keys": list(results), "key_info": results, "after": last})
+        next_cursor = ""
+    return Response(data={"keys": list(results), "key_info": results, "after": next_cursor})
 
 
 def _parse_time_field(request: Request, field: str) -> int:
@@ -155,23 +159,23 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
 
 
 def _has_newer_certificate(
-    engine: PKIEngine, certificate: ParsedCertificate, not_after: int, latest: dict[str, list[str]]
+    engine: PKIEngine, certificate: ParsedCertificate, not_after: int, latest_serials_by_name: dict[str, list[str]]
 ) -> bool:
     """Return whether an unrevoked certificate that expires later covers all names of this one.
 
-    `latest` caches the most recent serial numbers for each name.
+    `latest_serials_by_name` caches the most recent serial numbers for each name.
     """
     names = extract_indexed_names(certificate)
     if not names:
         return False
     own_serial = format_serial_key(certificate.serial_number)
-    since = own_serial[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
+    earliest_serial_prefix = own_serial[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
     prefix = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
-    if prefix not in latest:
+    if prefix not in latest_serials_by_name:
         serials = [name for name in engine.view.list_page(prefix) if not name.endswith("/")]  # skip subdomains
-        latest[prefix] = serials[: -SUCCESSORS_MAX - 1 : -1]
-    for serial in latest[prefix]:
-        if serial < since:
+        latest_serials_by_name[prefix] = serials[: -SUCCESSORS_MAX - 1 : -1]
+    for serial in latest_serials_by_name[prefix]:
+        if serial < earliest_serial_prefix:
             break
         if serial == own_serial or engine.view.index_of(REVOKED + serial):
             continue

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki import responses
-from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, delete_expired_accounts
+from strongroom_node.engines.pki.acme.records import ACCOUNTS_PER_TRANSACTION_MAX, delete_expired_accounts
 from strongroom_node.engines.pki.chains import SignatureChecks
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, load_directory, load_issuer
@@ -37,7 +37,7 @@ REQUEST_BUDGET_SECONDS: Final = 1.0
 """How long the request itself tidies. The periodic task continues once a minute, for `PERIODIC_BUDGET_SECONDS`."""
 PERIODIC_BUDGET_SECONDS: Final = 20.0
 
-_DAY: Final = 24 * 3600
+_DAY_SECONDS: Final = 24 * 3600
 TARGETS: Final = (
     "tidy_cert_store",
     "tidy_revoked_certs",
@@ -54,14 +54,14 @@ TARGETS: Final = (
 class TidyOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What to tidy, and how many seconds after expiry. A `revoked_safety_buffer` of 0 means `safety_buffer`."""
 
-    acme_account_safety_buffer: int = 30 * _DAY
-    issuer_safety_buffer: int = 365 * _DAY
+    acme_account_safety_buffer: int = 30 * _DAY_SECONDS
+    issuer_safety_buffer: int = 365 * _DAY_SECONDS
     maintain_stored_certificate_counts: bool = False
     page_size: int = 1000
     pause_duration: str = "0s"
     publish_stored_certificate_count_metrics: bool = False
     revoked_safety_buffer: int = 0
-    safety_buffer: int = 3 * _DAY
+    safety_buffer: int = 3 * _DAY_SECONDS
     tidy_acme: bool = False
     tidy_cert_store: bool = False
     tidy_expired_issuers: bool = False
@@ -71,7 +71,7 @@ class TidyOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     tidy_revoked_certs: bool = False
     tidy_revocation_queue: bool = False
     tidy_cross_cluster_revoked_certs: bool = False
-    revocation_queue_safety_buffer: int = 2 * _DAY
+    revocation_queue_safety_buffer: int = 2 * _DAY_SECONDS
 
     @property
     def has_target(self) -> bool:
@@ -83,7 +83,7 @@ class AutoTidyConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     """The auto-tidy configuration."""
 
     enabled: bool = False
-    interval_duration: int = _DAY // 2
+    interval_duration: int = _DAY_SECONDS // 2
     options: TidyOptions = TidyOptions()
     min_startup_backoff_duration: int = 300
     max_startup_backoff_duration: int = 900
@@ -138,18 +138,23 @@ async def continue_tidy(engine: PKIEngine, seconds: float) -> None:
     deadline = clock() + seconds
     while load_tidy_status(engine).state == _RUNNING and clock() < deadline:
         expired = _find_expired_issuers(engine.view, load_tidy_status(engine).options, engine.now())
-        verified = await precompute_chain_signatures(engine, {}, expired) if expired else {}
+        signature_checks = await precompute_chain_signatures(engine, {}, expired) if expired else {}
         with engine.view.transaction() as tx:
             before = STATUS.get(tx)
             if before is None or before.state != _RUNNING:
                 return
             STATUS.put(
-                tx, "", before, _tidy_page(tx, before, engine.now(), engine.get_validity_limits().ttl_max, verified)
+                tx,
+                "",
+                before,
+                _tidy_page(tx, before, engine.now(), engine.get_validity_limits().ttl_max, signature_checks),
             )
         await tx.commit()
 
 
-def _tidy_page(tx: Transaction, status: TidyStatus, now: int, max_ttl: int, verified: SignatureChecks) -> TidyStatus:
+def _tidy_page(
+    tx: Transaction, status: TidyStatus, now: int, max_ttl: int, signature_checks: SignatureChecks
+) -> TidyStatus:
     """Tidy one page of expired records and return the new status. `max_ttl` is the maximum certificate TTL."""
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
@@ -175,19 +180,21 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, max_ttl: int, veri
     if len(keys) == PAGE_MAX:
         return status
     if options.tidy_acme:
-        names, removed = delete_expired_accounts(tx, status.account, now, options.acme_account_safety_buffer, max_ttl)
+        account_ids, removed = delete_expired_accounts(
+            tx, status.account, now, options.acme_account_safety_buffer, max_ttl
+        )
         status = msgspec.structs.replace(
             status,
-            account=names[-1] if names else status.account,
-            accounts=status.accounts + len(names),
+            account=account_ids[-1] if account_ids else status.account,
+            accounts=status.accounts + len(account_ids),
             accounts_removed=status.accounts_removed + removed,
         )
-        if len(names) == ACCOUNTS_MAX:
+        if len(account_ids) == ACCOUNTS_PER_TRANSACTION_MAX:
             return status
     if expired := _find_expired_issuers(tx, options, now):
-        for name in expired:
-            remove_issuer(tx, name)
-        update_chains(tx, verified)
+        for issuer_id in expired:
+            remove_issuer(tx, issuer_id)
+        update_chains(tx, signature_checks)
     return msgspec.structs.replace(status, state="Finished", finished=now)
 
 
@@ -204,7 +211,9 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
         return []
     directory, cutoff = load_directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
     return [
-        name for name in directory.names if name != directory.default and load_issuer(store, name).not_after < cutoff
+        issuer_id
+        for issuer_id in directory.names
+        if issuer_id != directory.default and load_issuer(store, issuer_id).not_after < cutoff
     ]
 
 
@@ -346,18 +355,18 @@ def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTi
 
 _ZERO_INTERVAL_SECONDS: Final = 60
 """With an interval of 0, Vault tidies whenever its periodic function runs, which is once a minute."""
-_SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"
-_NO_REPLICATION: Final = "there is no performance replication"
-_NO_COUNTS: Final = "stored certificates are not counted; list `certs` or read `inventory`"
+_NO_DELAY_REASON: Final = "tidy works in small steps between other requests, so it needs no delay"
+_NO_REPLICATION_REASON: Final = "there is no performance replication"
+_NO_COUNTS_REASON: Final = "stored certificates are not counted; list `certs` or read `inventory`"
 _IGNORED_SETTINGS: Final = {
-    "pause_duration": _SMALL_STEPS,
-    "min_startup_backoff_duration": _SMALL_STEPS,
-    "max_startup_backoff_duration": _SMALL_STEPS,
-    "tidy_revocation_queue": _NO_REPLICATION,
-    "tidy_cross_cluster_revoked_certs": _NO_REPLICATION,
-    "revocation_queue_safety_buffer": _NO_REPLICATION,
-    "maintain_stored_certificate_counts": _NO_COUNTS,
-    "publish_stored_certificate_count_metrics": _NO_COUNTS,
+    "pause_duration": _NO_DELAY_REASON,
+    "min_startup_backoff_duration": _NO_DELAY_REASON,
+    "max_startup_backoff_duration": _NO_DELAY_REASON,
+    "tidy_revocation_queue": _NO_REPLICATION_REASON,
+    "tidy_cross_cluster_revoked_certs": _NO_REPLICATION_REASON,
+    "revocation_queue_safety_buffer": _NO_REPLICATION_REASON,
+    "maintain_stored_certificate_counts": _NO_COUNTS_REASON,
+    "publish_stored_certificate_count_metrics": _NO_COUNTS_REASON,
 }
 _ENTERPRISE_TARGETS: Final[dict[str, Field]] = {
     "tidy_cert_metadata": Ignored("No certificate metadata is stored."),
@@ -383,16 +392,16 @@ _OPTIONS: Final[dict[str, Field]] = {
     "page_size": Int("Accepted for compatibility: the page size is fixed."),
     "pause_duration": Text("Accepted for compatibility: tidy always yields to other requests."),
     "tidy_revocation_list": Bool("Former name of tidy_revoked_certs.", deprecated=True),
-    "tidy_revocation_queue": Bool(f"Without effect: {_NO_REPLICATION}."),
-    "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION}."),
-    "revocation_queue_safety_buffer": Duration(f"Without effect: {_NO_REPLICATION}."),
+    "tidy_revocation_queue": Bool(f"Without effect: {_NO_REPLICATION_REASON}."),
+    "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION_REASON}."),
+    "revocation_queue_safety_buffer": Duration(f"Without effect: {_NO_REPLICATION_REASON}."),
 }
 _AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
     **_OPTIONS,
     "enabled": Bool("Whether auto-tidy is enabled."),
-    "interval_duration": Duration("How often."),
-    "min_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
-    "max_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
+    "interval_duration": Duration("Interval between auto-tidy runs."),
+    "min_startup_backoff_duration": Duration(f"Without effect: {_NO_DELAY_REASON}."),
+    "max_startup_backoff_duration": Duration(f"Without effect: {_NO_DELAY_REASON}."),
     "maintain_stored_certificate_counts": Bool("Accepted for compatibility."),
     "publish_stored_certificate_count_metrics": Bool("Accepted for compatibility."),
 }

@@ -23,7 +23,7 @@ from strongroom_node.sdk.response import Response
 URL_BYTES_MAX: Final = 2048
 URLS_MAX: Final = 16
 
-MISSING: Final = (
+NO_AIA_WARNING: Final = (
     "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for systems "
     "to find missing certificates in the chain or to validate revocation status of certificates. Consider updating "
     "/config/urls or the newly generated issuer with this information."
@@ -42,11 +42,11 @@ def is_url(text: str) -> bool:
     return bool(url_parts.scheme) and bool(url_parts.netloc or url_parts.path.startswith("/"))
 
 
-def update_urls(before: CertificateURLs, request: Request, templating: str) -> CertificateURLs:
-    """Apply a request's changes to the URLs. `templating` names the field that enables templates. Raises BadRequest."""
+def update_urls(before: CertificateURLs, request: Request, templating_field: str) -> CertificateURLs:
+    """Apply a request's changes to the URLs. `templating_field` enables templates. Raises BadRequest."""
     changes: dict[str, Any] = {name: tuple(request.fields[name]) for name in URL_LIST_NAMES if request.has(name)}
-    if request.has(templating):
-        changes["enable_templating"] = request.fields[templating]
+    if request.has(templating_field):
+        changes["enable_templating"] = request.fields[templating_field]
     after = msgspec.structs.replace(before, **changes)
     example = ClusterURLs(path="https://example.com/v1/pki", aia_path="http://example.com/v1/pki")
     expanded_urls = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)

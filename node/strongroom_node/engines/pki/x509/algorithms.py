@@ -55,17 +55,21 @@ class SignatureAlgorithm(NamedTuple):
     arguments: tuple[Any, ...]
 
 
-def select_algorithm(kind: KeySpec, options: RSASignatureOptions, *, is_prehashed: bool = False) -> SignatureAlgorithm:
+def select_algorithm(
+    key_spec: KeySpec, options: RSASignatureOptions, *, is_prehashed: bool = False
+) -> SignatureAlgorithm:
     """Return the algorithm for a type of key. Raise BadRequest for an unsupported hash.
 
     With `is_prehashed`, an algorithm that has a `scheme.hash` signs that digest instead of the message.
     """
-    if kind.type == "rsa":
+    if key_spec.type == "rsa":
         return _describe_rsa(validate_hash_bits("rsa", options.hash_bits), options.use_pss, is_prehashed)
-    if kind.type == "ec":
-        return _describe_ecdsa(min(max(kind.bits, 256), 512), is_prehashed)
-    if kind.type == "mldsa":
-        return SignatureAlgorithm(f"MLDSA{kind.bits}", _encode_identifier(MLDSA_OIDS[kind.bits]), SignatureScheme(), ())
+    if key_spec.type == "ec":
+        return _describe_ecdsa(min(max(key_spec.bits, 256), 512), is_prehashed)
+    if key_spec.type == "mldsa":
+        return SignatureAlgorithm(
+            f"MLDSA{key_spec.bits}", _encode_identifier(MLDSA_OIDS[key_spec.bits]), SignatureScheme(), ()
+        )
     return SignatureAlgorithm("Ed25519", _encode_identifier(Signature.ED25519), SignatureScheme(), ())
 
 

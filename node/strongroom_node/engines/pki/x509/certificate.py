@@ -34,7 +34,7 @@ _REQUIRED_TAGS: Final = [der.INTEGER, *[der.SEQUENCE] * 5]
 """Serial number, signature algorithm, issuer, validity, subject and public key."""
 _SERIAL_BYTES_MAX: Final = 128
 """RFC 5280 allows 20 bytes, and some CAs use a few more. The number becomes part of storage keys."""
-_ANY_ALGORITHM: Final = bytes.fromhex("300506032b6570")
+_PLACEHOLDER_ALGORITHM: Final = bytes.fromhex("300506032b6570")
 """The identifier of Ed25519, which is the shortest."""
 _TIME: Final = re.compile(rb"(\d{8})(\d{4})(\d\d)?(Z|[+-]\d{4})")
 
@@ -105,7 +105,7 @@ class ParsedCertificate:
         validity = der.encode_element(der.SEQUENCE, der.encode_time(0) * 2)
         fields = (
             der.encode_integer(1),
-            _ANY_ALGORITHM,
+            _PLACEHOLDER_ALGORITHM,
             EMPTY_NAME.encoded,
             validity,
             EMPTY_NAME.encoded,
@@ -113,7 +113,7 @@ class ParsedCertificate:
         )
         body = der.encode_element(der.SEQUENCE, b"".join(fields))
         return x509.load_der_x509_certificate(
-            der.encode_element(der.SEQUENCE, body + _ANY_ALGORITHM + der.encode_bit_string(b""))
+            der.encode_element(der.SEQUENCE, body + _PLACEHOLDER_ALGORITHM + der.encode_bit_string(b""))
         )
 
     def is_signed_by(self, issuer: "ParsedCertificate") -> bool:

@@ -31,15 +31,15 @@ _REASON: Final = bytes.fromhex("300c300a0603551d1504030a01")
 class CRLFrame(NamedTuple):
     """The parts of an empty CRL: the fields before and after the entries, and the signature algorithm."""
 
-    before: bytes
-    after: bytes
+    before_entries: bytes
+    after_entries: bytes
     algorithm: bytes
 
 
-def encode_entry(serial: int, revoked: int, reason: int = 0) -> bytes:
+def encode_entry(serial: int, revoked_at: int, reason: int = 0) -> bytes:
     """Encode a CRL entry: the serial number, the revocation time, and the reason unless it is unspecified."""
     reason_extension = _REASON + bytes((reason,)) if reason else b""
-    return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked) + reason_extension)
+    return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked_at) + reason_extension)
 
 
 def build_frame(
@@ -61,14 +61,14 @@ def build_frame(
 
 def encode_tbs_prefix(frame: CRLFrame, entries_bytes: int) -> bytes:
     """Encode the TBSCertList up to its first entry."""
-    header = frame.before + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
-    return encode_header(SEQUENCE, len(header) + entries_bytes + len(frame.after)) + header
+    header = frame.before_entries + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
+    return encode_header(SEQUENCE, len(header) + entries_bytes + len(frame.after_entries)) + header
 
 
 def encode_crl_envelope(frame: CRLFrame, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
     """Return the bytes that precede and follow the entries of a signed CRL."""
     header = encode_tbs_prefix(frame, entries_bytes)
-    trailer = frame.after + frame.algorithm + encode_bit_string(signature)
+    trailer = frame.after_entries + frame.algorithm + encode_bit_string(signature)
     return encode_header(SEQUENCE, len(header) + entries_bytes + len(trailer)) + header, trailer
 
 
@@ -78,7 +78,7 @@ class IncrementalSigner:
     def __init__(self, signer: CASigner, options: RSASignatureOptions) -> None:
         """Start with empty input."""
         self._signer = signer
-        self._algorithm = select_algorithm(signer.kind, options, is_prehashed=True)
+        self._algorithm = select_algorithm(signer.key_spec, options, is_prehashed=True)
         digest = self._algorithm.scheme.hash
         self._hash = None if digest is None else hashes.Hash(digest)
         self._chunks: list[bytes] = []
@@ -102,6 +102,6 @@ def build_crl(
     """Build and sign a small CRL in memory."""
     body = b"".join(entries)
     incremental_signer = IncrementalSigner(signer, options)
-    incremental_signer.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
+    incremental_signer.update(encode_tbs_prefix(frame, len(body)) + body + frame.after_entries)
     header, trailer = encode_crl_envelope(frame, len(body), (yield from incremental_signer.sign()))
     return header + body + trailer

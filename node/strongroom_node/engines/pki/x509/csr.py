@@ -42,7 +42,7 @@ class CSR(msgspec.Struct, frozen=True):
     subject: DistinguishedName
     extensions: ParsedExtensions
     alternative_names: list[GeneralName]
-    kind: KeySpec
+    key_spec: KeySpec = msgspec.field(name="kind")
     key: bytes
 
 
@@ -64,8 +64,8 @@ def parse_csr(text: str) -> Steps[CSR]:
         names = decode_alternative_names(extensions)
         yield None
         public = load_public_key(key_info)
-        kind = get_key_spec(public)
-        if kind.type == "rsa":
+        key_spec = get_key_spec(public)
+        if key_spec.type == "rsa":
             _check_exponent(cast("rsa.RSAPublicKey", public))
         yield None
         verify_signature(signed, public, allow_sha1=True)
@@ -73,7 +73,7 @@ def parse_csr(text: str) -> Steps[CSR]:
         raise BadRequest(f"certificate request could not be parsed: {error}") from None
     except SignatureInvalid as error:
         raise BadRequest(f"request signature invalid: {error}") from None
-    return CSR(subject, extensions, names, kind, canonicalize_public_der(public, kind, key_info.der))
+    return CSR(subject, extensions, names, key_spec, canonicalize_public_der(public, key_spec, key_info.der))
 
 
 def _check_exponent(key: rsa.RSAPublicKey) -> None:

@@ -72,43 +72,49 @@ _UNCOMPRESSED: Final = b"\x04"
 """The first byte of an uncompressed point (SEC 1, section 2.3.3)."""
 _LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
 PRIVATE_LABELS: Final = ("PRIVATE KEY", *_LABELS.values())
-PSS_ONLY: Final = (
+PSS_ONLY_ERROR: Final = (
     "a CA key that is restricted to RSA-PSS (id-RSASSA-PSS) is not supported; use a plain RSA key with use_pss=true"
 )
 
 
-def parse_key_spec(name: str, bits: int) -> KeySpec:
+def parse_key_spec(key_type: str, bits: int) -> KeySpec:
     """Validate a requested key type and size; 0 bits selects the default. Raises BadRequest."""
-    if name in {"any", "ed25519"}:
-        return KeySpec(name, 0)
-    if name not in _BITS_DEFAULT:
-        raise BadRequest(f"unknown key type {name[:32]}")
-    bits = bits or _BITS_DEFAULT[name]
-    if name == "rsa" and bits < RSA_BITS_MIN:
+    if key_type in {"any", "ed25519"}:
+        return KeySpec(key_type, 0)
+    if key_type not in _BITS_DEFAULT:
+        raise BadRequest(f"unknown key type {key_type[:32]}")
+    bits = bits or _BITS_DEFAULT[key_type]
+    if key_type == "rsa" and bits < RSA_BITS_MIN:
         raise BadRequest(f"RSA keys < {RSA_BITS_MIN} bits are unsafe and not supported: got {bits}")
-    if bits not in _SIZES[name]:
-        raise BadRequest(f"unsupported bit length for {'ML-DSA' if name == 'mldsa' else name.upper()} key: {bits}")
-    return KeySpec(name, bits)
+    if bits not in _SIZES[key_type]:
+        raise BadRequest(
+            f"unsupported bit length for {'ML-DSA' if key_type == 'mldsa' else key_type.upper()} key: {bits}"
+        )
+    return KeySpec(key_type, bits)
 
 
-def validate_hash_bits(kind: str, bits: int) -> int:
+def validate_hash_bits(key_type: str, bits: int) -> int:
     """Validate the hash size for RSA signatures. Other key types determine their own hash. Raises BadRequest."""
-    if kind in {"any", "ed25519", "mldsa"}:
+    if key_type in {"any", "ed25519", "mldsa"}:
         return 0
-    if kind == "ec":
+    if key_type == "ec":
         return bits
     if (bits or 256) not in HASHES:
         raise BadRequest(f"unsupported hash signature algorithm: {bits}")
     return bits or 256
 
 
-def generate_key(kind: KeySpec) -> PrivateKey:
+def generate_key(key_spec: KeySpec) -> PrivateKey:
     """Generate a private key. RSA takes 70 ms or more."""
-    if kind.type == "ec":
-        return ec.generate_private_key(CURVES[kind.bits])
-    if kind.type == "rsa":
-        return rsa.generate_private_key(65537, kind.bits)
-    return PRIVATE_KEY_CLASSES[kind.bits].generate() if kind.type == "mldsa" else ed25519.Ed25519PrivateKey.generate()
+    if key_spec.type == "ec":
+        return ec.generate_private_key(CURVES[key_spec.bits])
+    if key_spec.type == "rsa":
+        return rsa.generate_private_key(65537, key_spec.bits)
+    return (
+        PRIVATE_KEY_CLASSES[key_spec.bits].generate()
+        if key_spec.type == "mldsa"
+        else ed25519.Ed25519PrivateKey.generate()
+    )
 
 
 def get_key_type(key: object) -> str:
@@ -117,16 +123,16 @@ def get_key_type(key: object) -> str:
 
 
 @cache
-def _classify_key_class(kind: Any) -> str:
+def _classify_key_class(key_class: Any) -> str:
     """Return the family of a key class. Cached, because checks against the library's abstract classes are slow."""
-    return next((name for name, classes in _CLASSES.items() if issubclass(kind, classes)), "")
+    return next((name for name, classes in _CLASSES.items() if issubclass(key_class, classes)), "")
 
 
 def get_key_spec(key: Any) -> KeySpec:
     """Return the type and size of a key. Raise BadRequest if the type is not supported."""
     key_type = get_key_type(key)
-    if key_type == "ec" and (kind := _SPECS_BY_CURVE.get(key.curve.name)) is not None:
-        return kind
+    if key_type == "ec" and (key_spec := _SPECS_BY_CURVE.get(key.curve.name)) is not None:
+        return key_spec
     if key_type in {"rsa", "ed25519"}:
         return KeySpec(key_type, key.key_size if key_type == "rsa" else 0)
     if key_type == "mldsa":
@@ -152,10 +158,10 @@ def derive_public_der(key: PrivateKey, encoded: Block) -> bytes:
     return prefix + encoded.der[-size:]
 
 
-def canonicalize_public_der(key: PublicKey, kind: KeySpec, encoded: bytes) -> bytes:
+def canonicalize_public_der(key: PublicKey, key_spec: KeySpec, encoded: bytes) -> bytes:
     """Return the canonical SubjectPublicKeyInfo of a key parsed from `encoded`, reusing those bytes if possible."""
-    if kind.type == "ec":
-        prefix, size = _compute_point_prefix(kind.bits)
+    if key_spec.type == "ec":
+        prefix, size = _compute_point_prefix(key_spec.bits)
         if len(encoded) == len(prefix) + size and encoded.startswith(prefix + _UNCOMPRESSED):
             return encoded
     return encode_public_der(key)
@@ -168,12 +174,12 @@ def _compute_point_prefix(bits: int) -> tuple[bytes, int]:
     return encode_public_der(ec.derive_private_key(1, CURVES[bits]).public_key())[:-size], size
 
 
-def load_private(der: bytes) -> PrivateKey:
+def load_private_der(der: bytes) -> PrivateKey:
     """Load a trusted, stored key without validating it."""
     return cast("PrivateKey", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
-def load_public(der: bytes) -> PublicKey:
+def load_public_der(der: bytes) -> PublicKey:
     """Load a trusted, stored SubjectPublicKeyInfo."""
     return cast("PublicKey", serialization.load_der_public_key(der))
 
@@ -188,14 +194,14 @@ def parse_private_key(block: Block) -> PrivateKey:
             f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password. "
             "An ML-DSA key must include its seed"
         ) from None
-    kind = get_key_spec(key)
-    if kind.type == "rsa":
-        parse_key_spec("rsa", kind.bits)
+    key_spec = get_key_spec(key)
+    if key_spec.type == "rsa":
+        parse_key_spec("rsa", key_spec.bits)
     return cast("PrivateKey", key)
 
 
 def validate_private(key: PrivateKey) -> None:
-    """Prove with one signature that a private key belongs to its public key. Blocks; raises BadRequest."""
+    """Verify with a test signature that a private key belongs to its public key. Blocks; raises BadRequest."""
     try:
         validate_private_key(key)
     except ValueError as error:
@@ -205,7 +211,7 @@ def validate_private(key: PrivateKey) -> None:
 def parse_ca_key(block: Block) -> PrivateKey:
     """Parse and validate a CA key that is being imported. Blocks for one signature; raises BadRequest."""
     if is_pss_only(block.der):
-        raise BadRequest(f"unable to import the private key: {PSS_ONLY}")
+        raise BadRequest(f"unable to import the private key: {PSS_ONLY_ERROR}")
     key = parse_private_key(block)
     validate_private(key)
     return key
@@ -215,19 +221,19 @@ def pin_external_key(reference: str, public: object) -> ExternalKey:
     """Check that an external key has the type and size of a CA key, and return it. Raises BadRequest."""
     if public is None:
         raise BadRequest(f"the external key {reference} is symmetric; a CA needs a key that signs")
-    kind = get_key_spec(public)
-    parse_key_spec(kind.type, kind.bits)
+    key_spec = get_key_spec(public)
+    parse_key_spec(key_spec.type, key_spec.bits)
     return ExternalKey(reference, cast("PublicKey", public))
 
 
-def encode_key_block(key: PrivateKey, form: str) -> Block:
+def encode_key_block(key: PrivateKey, key_format: str) -> Block:
     """Encode a private key for a response, in its type's traditional format or in PKCS#8."""
     label = _LABELS.get(get_key_spec(key).type)
-    if form == "pkcs8" or label is None:
+    if key_format == "pkcs8" or label is None:
         return Block("PRIVATE KEY", encode_private_der(key))
     return Block(label, key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption()))
 
 
-def encode_key_pem(key: PrivateKey, form: str) -> str:
+def encode_key_pem(key: PrivateKey, key_format: str) -> str:
     """Encode a private key like `encode_key_block`, as PEM without a trailing newline."""
-    return encode_pem(*encode_key_block(key, form))
+    return encode_pem(*encode_key_block(key, key_format))

@@ -59,11 +59,11 @@ class DNSConstraints(NamedTuple):
         return [
             host
             for host in hosts
-            if (self.permitted and not _is_below(host, self.permitted)) or _is_below(host, self.excluded)
+            if (self.permitted and not _is_in_subtrees(host, self.permitted)) or _is_in_subtrees(host, self.excluded)
         ]
 
 
-def _is_below(host: str, domains: tuple[str, ...]) -> bool:
+def _is_in_subtrees(host: str, domains: tuple[str, ...]) -> bool:
     labels, suffixes = host.lower().split("."), _index_domains(domains)
     return any(".".join(labels[start:]) in suffixes for start in range(len(labels) + 1))
 

@@ -21,7 +21,7 @@ _AUTHORITY: Final = re.compile(
     r"(?:[\w.:~!$&'()*+,;=%@-]*@)?(?:\[(?P<address>[^\]]*)\]|(?P<host>[\w.~!$&'()*+,;=-]*))(?::[0-9]*)?", re.ASCII
 )
 """RFC 3986, section 3.2."""
-_VISIBLE: Final = re.compile(r"[!-~]*")
+_VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
 _BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
@@ -105,7 +105,7 @@ def is_mailbox(text: str) -> bool:
 
 def is_uri(text: str) -> bool:
     """Return whether a text is an absolute URI that Go can parse; Go rejects a certificate with any other."""
-    match = _URI.fullmatch(text) if _VISIBLE.fullmatch(text) else None
+    match = _URI.fullmatch(text) if _VISIBLE_ASCII.fullmatch(text) else None
     if match is None:
         return False
     authority, path = match["authority"] or "", match["path"]

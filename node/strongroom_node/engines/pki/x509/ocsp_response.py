@@ -28,13 +28,13 @@ def encode_response_data(
 ) -> bytes:
     """Encode the signed part. `key_hash` is the SHA-1 of the responder's key; `times` is (thisUpdate, nextUpdate)."""
     this_update = _encode_time(times[0])
-    single = _encode_certificate_id(request) + _encode_status(revocation) + this_update
+    single_response = _encode_certificate_id(request) + _encode_status(revocation) + this_update
     if times[1] is not None:
-        single += der.encode_explicit(0, _encode_time(times[1]))
+        single_response += der.encode_explicit(0, _encode_time(times[1]))
     members = [
         der.encode_explicit(2, der.encode_element(der.OCTET_STRING, key_hash)),
         this_update,  # producedAt
-        der.encode_element(der.SEQUENCE, der.encode_element(der.SEQUENCE, single)),
+        der.encode_element(der.SEQUENCE, der.encode_element(der.SEQUENCE, single_response)),
     ]
     if nonce is not None:
         members.append(der.encode_explicit(1, der.encode_element(der.SEQUENCE, der.encode_extension(nonce))))
@@ -43,9 +43,9 @@ def encode_response_data(
 
 def encode_successful_response(basic_response: bytes) -> bytes:
     """Wrap a signed BasicOCSPResponse in an OCSPResponse."""
-    typed = der.encode_oid(_BASIC_RESPONSE) + der.encode_element(der.OCTET_STRING, basic_response)
+    response_bytes = der.encode_oid(_BASIC_RESPONSE) + der.encode_element(der.OCTET_STRING, basic_response)
     return der.encode_element(
-        der.SEQUENCE, _SUCCESSFUL + der.encode_explicit(0, der.encode_element(der.SEQUENCE, typed))
+        der.SEQUENCE, _SUCCESSFUL + der.encode_explicit(0, der.encode_element(der.SEQUENCE, response_bytes))
     )
 
 

@@ -5,13 +5,13 @@ from typing import Final
 
 from strongroom_storage.crypto.entropy import random_bytes
 
-DIGITS: Final = 40
+SERIAL_DIGITS: Final = 40
 """Hexadecimal digits of the 20 bytes that RFC 5280, section 4.1.2.2, allows."""
 
 MINUTE_DIGITS: Final = 8
 """The leading digits that encode the minute of issuance, in serial numbers that this engine generated."""
 
-_SERIAL_PATTERN: Final = re.compile(rf"[0-9A-Fa-f]{{1,{DIGITS}}}")
+_SERIAL_PATTERN: Final = re.compile(rf"[0-9A-Fa-f]{{1,{SERIAL_DIGITS}}}")
 
 
 def generate_serial(now: int) -> int:
@@ -25,7 +25,7 @@ def generate_serial(now: int) -> int:
 
 def format_serial_key(number: int) -> str:
     """Format a serial number as a storage key."""
-    return f"{number:0{DIGITS}x}"
+    return f"{number:0{SERIAL_DIGITS}x}"
 
 
 def format_serial(number: int) -> str:

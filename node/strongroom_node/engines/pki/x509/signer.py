@@ -29,7 +29,7 @@ from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.template import CertificateTemplate, Extensions
 
 _VERSION_3: Final = bytes.fromhex("a003020102")
-_EXTENSIONS: Final = 0xA3
+_EXTENSIONS_TAG: Final = 0xA3
 _SUBJECT_KEY_ID_PREFIX: Final = bytes.fromhex("301d0603551d0e04160414")
 """The encoded subjectKeyIdentifier extension, without its 20-byte value (RFC 5280, section 4.2.1.2)."""
 _SLOW_KEY_TYPES: Final = frozenset({"rsa", "mldsa"})
@@ -56,7 +56,7 @@ class CASigner:
     def __init__(self, name: DistinguishedName, key: SigningKey, key_id: x509.AuthorityKeyIdentifier) -> None:
         self.name = name
         self.key = key
-        self.kind = get_key_spec(key.public_key())
+        self.key_spec = get_key_spec(key.public_key())
         self.is_external = isinstance(key, ExternalKey)
         self.key_id = key_id
         self._algorithms: dict[RSASignatureOptions, SignatureAlgorithm] = {}
@@ -67,35 +67,35 @@ class CASigner:
         return self.name.public_bytes(), der.encode_extension(self.key_id)
 
     def sign_certificate(
-        self, contents: CertificateTemplate, serial: int, key: bytes, options: RSASignatureOptions
+        self, template: CertificateTemplate, serial: int, key: bytes, options: RSASignatureOptions
     ) -> Steps[IssuedCertificate]:
         """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
         algorithm = self.get_algorithm(options)
         issuer, key_id = self.encoded_issuer
         subject_key_id = b""
-        if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
+        if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in template.extensions:
             point = der.get_member(key, 1)
             subject_key_id = (
                 _SUBJECT_KEY_ID_PREFIX
                 + hashlib.sha1(point[der.find_content_offset(point) + 1 :], usedforsecurity=False).digest()
             )
-        extensions = b"".join((*contents.extensions.values(), subject_key_id, key_id))
+        extensions = b"".join((*template.extensions.values(), subject_key_id, key_id))
         fields = (
             _VERSION_3,
             der.encode_integer(serial),
             algorithm.identifier,
             issuer,
             der.encode_element(
-                der.SEQUENCE, der.encode_time(contents.not_before) + der.encode_time(contents.not_after)
+                der.SEQUENCE, der.encode_time(template.not_before) + der.encode_time(template.not_after)
             ),
-            contents.subject,
+            template.subject,
             key,
-            der.encode_element(_EXTENSIONS, der.encode_element(der.SEQUENCE, extensions)),
+            der.encode_element(_EXTENSIONS_TAG, der.encode_element(der.SEQUENCE, extensions)),
         )
         body = der.encode_element(der.SEQUENCE, b"".join(fields))
         signature = yield from self.sign(body, algorithm)
         yield None
-        return IssuedCertificate(der.encode_signed(body, algorithm.identifier, signature), serial, contents.not_after)
+        return IssuedCertificate(der.encode_signed(body, algorithm.identifier, signature), serial, template.not_after)
 
     def sign_csr(self, extensions: Extensions, options: RSASignatureOptions) -> Steps[bytes]:
         """Create a CSR (RFC 2986, section 4) for the signer's own name and key."""
@@ -125,7 +125,7 @@ class CASigner:
         """Return the algorithm that the key signs messages with. Raise BadRequest for an unsupported hash."""
         algorithm = self._algorithms.get(options)
         if algorithm is None:
-            algorithm = self._algorithms[options] = select_algorithm(self.kind, options)
+            algorithm = self._algorithms[options] = select_algorithm(self.key_spec, options)
         return algorithm
 
 

@@ -43,13 +43,13 @@ _EXTENDED_USAGES: Final = {
     "microsoftservergatedcrypto": x509.ObjectIdentifier("1.3.6.1.4.1.311.10.3.3"),
     "netscapeservergatedcrypto": x509.ObjectIdentifier("2.16.840.1.113730.4.1"),
 }
-_FLAGS: Final = {
+_USAGES_BY_ROLE_FLAG: Final = {
     "server_flag": "serverauth",
     "client_flag": "clientauth",
     "code_signing_flag": "codesigning",
     "email_protection_flag": "emailprotection",
 }
-_SUBJECT: Final = {
+_SUBJECT_OIDS: Final = {
     "country": NameOID.COUNTRY_NAME,
     "province": NameOID.STATE_OR_PROVINCE_NAME,
     "locality": NameOID.LOCALITY_NAME,
@@ -69,7 +69,7 @@ ISSUER_EXTENSIONS: Final = frozenset(
     }
 )
 """Extensions that describe the issuer. They are never copied from a CSR or from another certificate."""
-_NOT_COPIED: Final = ISSUER_EXTENSIONS | {
+_UNCOPIED_EXTENSIONS: Final = ISSUER_EXTENSIONS | {
     ExtensionOID.SUBJECT_KEY_IDENTIFIER,
     ExtensionOID.BASIC_CONSTRAINTS,
     ExtensionOID.NAME_CONSTRAINTS,
@@ -166,7 +166,7 @@ def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints,
 
 
 def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
-    names = {name for flag, name in _FLAGS.items() if getattr(role, flag)}
+    names = {name for flag, name in _USAGES_BY_ROLE_FLAG.items() if getattr(role, flag)}
     names |= {name.strip().lower() for name in role.ext_key_usage}
     usages = [oid for name, oid in _EXTENDED_USAGES.items() if name in names]
     usages += [parse_oid(text) for text in role.ext_key_usage_oids]
@@ -174,22 +174,18 @@ def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
 
 
 @memoize
-def encode_url_extensions(addresses: CertificateURLs) -> Extensions:
+def encode_url_extensions(urls: CertificateURLs) -> Extensions:
     """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
-    access_locations = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
-    access_locations += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
+    access_locations = [(AuthorityInformationAccessOID.OCSP, url) for url in urls.ocsp_servers]
+    access_locations += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in urls.issuing_certificates]
     extensions: Extensions = {}
     if access_locations:
         access = [x509.AccessDescription(kind, x509.UniformResourceIdentifier(url)) for kind, url in access_locations]
         _add_extension(extensions, x509.AuthorityInformationAccess(access))
-    if addresses.crl_distribution_points:
-        _add_extension(
-            extensions, x509.CRLDistributionPoints(_build_distribution_points(addresses.crl_distribution_points))
-        )
-    if addresses.delta_crl_distribution_points:
-        _add_extension(
-            extensions, x509.FreshestCRL(_build_distribution_points(addresses.delta_crl_distribution_points))
-        )
+    if urls.crl_distribution_points:
+        _add_extension(extensions, x509.CRLDistributionPoints(_build_distribution_points(urls.crl_distribution_points)))
+    if urls.delta_crl_distribution_points:
+        _add_extension(extensions, x509.FreshestCRL(_build_distribution_points(urls.delta_crl_distribution_points)))
     return extensions
 
 
@@ -207,7 +203,7 @@ def list_country_warnings(role: Role) -> list[str]:
 @memoize
 def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
     """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
-    rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT.items())
+    rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT_OIDS.items())
     extensions: Extensions = {}
     if role.basic_constraints_valid_for_non_ca:
         add_basic_constraints(extensions, BasicConstraints(is_ca=False))
@@ -220,7 +216,7 @@ def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
 
 
 def build_leaf_template(
-    role: Role, approved: ApprovedRequest, addresses: CertificateURLs, csr: CSR | None = None
+    role: Role, approved: ApprovedRequest, urls: CertificateURLs, csr: CSR | None = None
 ) -> CertificateTemplate:
     """Build the contents of a leaf certificate. The subject and extensions of `csr` are copied. Raises BadRequest."""
     names, extensions = _encode_alternative_names(approved), _encode_role_rdns_and_extensions(role)[1].copy()
@@ -230,7 +226,7 @@ def build_leaf_template(
         extensions[oid] = der.encode_raw_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
     if csr is not None:
         _copy_extensions(csr, extensions)
-    extensions.update(encode_url_extensions(addresses))
+    extensions.update(encode_url_extensions(urls))
     return CertificateTemplate(subject, approved.lifetime.not_before, approved.lifetime.not_after, extensions)
 
 
@@ -240,7 +236,9 @@ def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
         check_extensions(csr.extensions)
     except der.DERInvalid as error:
         raise BadRequest(f"an extension of the CSR is not valid in a certificate: {error}") from None
-    extensions.update({oid: extension.encode() for oid, extension in csr.extensions.items() if oid not in _NOT_COPIED})
+    extensions.update(
+        {oid: extension.encode() for oid, extension in csr.extensions.items() if oid not in _UNCOPIED_EXTENSIONS}
+    )
     constraints = decode_basic_constraints(csr.extensions)
     if constraints is not None and not constraints.is_ca:
         is_critical = csr.extensions[ExtensionOID.BASIC_CONSTRAINTS].is_critical

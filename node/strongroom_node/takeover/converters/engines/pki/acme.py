@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.acme.directory import validate_config
 from strongroom_node.engines.pki.acme.jws import encode_jwk, parse_jwk
-from strongroom_node.engines.pki.acme.orders import REQUESTER
+from strongroom_node.engines.pki.acme.orders import REQUESTER_PREFIX
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     BINDINGS,
@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.acme.records import (
     build_thumbprint_index_key,
     is_id,
 )
-from strongroom_node.engines.pki.acme.service import SECRET, SECRET_BYTES
+from strongroom_node.engines.pki.acme.service import NONCE_KEY_BYTES, NONCE_KEY_PATH
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.takeover.context import SourceMount
@@ -39,7 +39,7 @@ def convert_acme(mount: SourceMount) -> None:
     if config := mount.get("config/acme"):
         with mount.item("config/acme") as item:
             CONFIG.put(item.tx, "", None, _read_config(mount, item.read_json(config)))
-            item.tx.put(SECRET, random_bytes(SECRET_BYTES))
+            item.tx.put(NONCE_KEY_PATH, random_bytes(NONCE_KEY_BYTES))
     for record in mount.scan("acme/eab/"):
         with mount.item(f"eab/{record.name}", "acme_bindings") as item:
             BINDINGS.put(item.tx, record.name, None, _read_binding(record.name, item.read_json(record)))
@@ -116,5 +116,5 @@ def _set_requester(item: Item, account_id: str, serial: str) -> None:
     path = CERTIFICATES + format_serial_key(parse_serial(serial) or 0)
     if (packed := item.tx.get(path)) is None:
         raise Obsolete
-    stored = msgspec.structs.replace(records.decode_certificate(packed), requester=REQUESTER + account_id)
+    stored = msgspec.structs.replace(records.decode_certificate(packed), requester=REQUESTER_PREFIX + account_id)
     item.tx.put(path, records.encode(stored))

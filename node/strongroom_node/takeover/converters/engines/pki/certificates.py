@@ -4,7 +4,7 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import REVOKED, put_pending_entry
 from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, LoadedIssuer, load_directory, load_issuer
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.paths.revoke import DEFERRED
+from strongroom_node.engines.pki.paths.revoke import DEFERRED_REVOCATIONS
 from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.revocation import record_revocation
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
@@ -122,7 +122,7 @@ def _put_revocation(
         return
     tx.put(REVOKED + serial, records.encode(revocation))
     if issuer is None:
-        tx.put(DEFERRED + serial, b"")
+        tx.put(DEFERRED_REVOCATIONS + serial, b"")
         if issuers.default is not None:
             put_pending_entry(
                 tx, issuers.default.ca_id, not_after, serial, encode_entry(certificate.serial_number, time)

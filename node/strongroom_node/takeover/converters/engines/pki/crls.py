@@ -11,9 +11,9 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import (
     CRLS,
     REVOKED,
-    adopt_crl,
     build_pending_key,
     find_revocation_signer,
+    import_crl,
     map_cas_to_issuers,
     publish_crl,
 )
@@ -100,7 +100,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
             header=complete.der,
             trailer=b"",
         )
-        adopt_crl(engine, ca_id, head, listed)
+        import_crl(engine, ca_id, head, listed)
         if delta:
             stored = DeltaCRL(
                 number=delta.number, this_update=delta.this_update, next_update=delta.next_update, list=delta.der
@@ -110,7 +110,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
         for crl in old_crls:
             mount.store.settle(crl.record.number, Outcome.CARRIED)
         return
-    adopt_crl(
+    import_crl(
         engine,
         ca_id,
         CRLHead(number=max(highest, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
