@@ -70,7 +70,11 @@ class RemoveDeadNode:
 
 
 def assess_health(
-    peers: Iterable[PeerStatus], before: Mapping[str, NodeHealth], config: AutopilotConfig, last_index: int, now: float
+    peers: Iterable[PeerStatus],
+    previous_health: Mapping[str, NodeHealth],
+    config: AutopilotConfig,
+    last_index: int,
+    now: float,
 ) -> dict[str, NodeHealth]:
     """Compute the health of every node. `last_index` is the active node's last index."""
     health = {}
@@ -80,7 +84,7 @@ def assess_health(
             and peer.silence_seconds <= config.last_contact_seconds_max
             and last_index - peer.last_index <= config.trailing_entries_max
         )
-        previous = before.get(peer.node_id)
+        previous = previous_health.get(peer.node_id)
         has_changed = previous is None or previous.is_healthy is not is_healthy
         health[peer.node_id] = NodeHealth(is_healthy, now if has_changed or previous is None else previous.since)
     return health
@@ -108,9 +112,9 @@ def _choose_dead_peer(
             return RemoveDeadNode(peer.node_id)
     voters = [peer for peer in peers if peer.is_voter]
     dead_voters = [peer for peer in dead if peer.is_voter]
-    healthy = sum(health[peer.node_id].is_healthy for peer in voters)
+    healthy_count = sum(health[peer.node_id].is_healthy for peer in voters)
     # If too many voters look dead, they may be the real cluster and this node may be the partitioned one.
-    is_safe = len(dead_voters) <= (len(voters) - 1) // 2 and healthy > len(voters) // 2
+    is_safe = len(dead_voters) <= (len(voters) - 1) // 2 and healthy_count > len(voters) // 2
     if dead_voters and is_safe and len(voters) - 1 >= max(config.min_quorum, MIN_QUORUM_FOR_CLEANUP):
         return RemoveDeadNode(dead_voters[0].node_id)
     return None
@@ -119,5 +123,5 @@ def _choose_dead_peer(
 def compute_failure_tolerance(peers: Iterable[PeerStatus], health: Mapping[str, NodeHealth]) -> int:
     """Return how many more voters can fail before the quorum is lost."""
     voters = [peer for peer in peers if peer.is_voter]
-    healthy = sum(health[peer.node_id].is_healthy for peer in voters)
-    return max(healthy - (len(voters) // 2 + 1), 0)
+    healthy_count = sum(health[peer.node_id].is_healthy for peer in voters)
+    return max(healthy_count - (len(voters) // 2 + 1), 0)

@@ -61,18 +61,18 @@ class Checkpointer:
         self._bytes_min = bytes_min
         self._entries_min = entries_min
         self._sync_speed = sync_speed or SyncSpeed()
-        self._due = max(bytes_min, backend.size_bytes() // 2)
+        self._due_bytes = max(bytes_min, backend.size_bytes() // 2)
         self._due_index = journal.first_index + entries_min
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self._copy_future: asyncio.Future[bool] | None = None
         self._is_stopping = False
         self._retry_at = 0.0
         self.history = LogHistory(machine, JournalReader(journal, decode_entry))
-        """The entries of the journal. Compaction leaves what it retains."""
+        """The entries of the journal. Compaction does not delete the entries that the history retains."""
 
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
-        is_due = self._journal.written_bytes >= self._due and index >= self._due_index
+        is_due = self._journal.written_bytes >= self._due_bytes and index >= self._due_index
         if is_due and self._copy_future is None and not self._is_stopping and _get_loop_time() >= self._retry_at:
             self.start_checkpoint()
 
@@ -82,11 +82,11 @@ class Checkpointer:
             return
         snapshot = self._backend.snapshot()
         index = self._machine.applied_index
-        written = self._journal.written_bytes
+        written_bytes = self._journal.written_bytes
         future = self._executor.submit(create_checkpoint, self._directory, snapshot, index, lambda: self._is_stopping)
         self._copy_future = asyncio.wrap_future(future)
-        self._sync_speed.is_shared = True
-        self._copy_future.add_done_callback(lambda checkpoint: self._finish(snapshot, index, written, checkpoint))
+        self._sync_speed.is_checkpointing = True
+        self._copy_future.add_done_callback(lambda checkpoint: self._finish(snapshot, index, written_bytes, checkpoint))
 
     async def close(self) -> None:
         """Abort any copy in progress and wait for the thread."""
@@ -96,23 +96,23 @@ class Checkpointer:
             await asyncio.sleep(0)
         self._executor.shutdown(wait=True)
 
-    def _finish(self, snapshot: LMDBSnapshot, index: int, written: int, outcome: asyncio.Future[bool]) -> None:
+    def _finish(self, snapshot: LMDBSnapshot, index: int, written_bytes: int, outcome: asyncio.Future[bool]) -> None:
         snapshot.release()
         self._copy_future = None
-        self._sync_speed.is_shared = False
+        self._sync_speed.is_checkpointing = False
         error = outcome.exception()
         if error is not None:
             _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_SECONDS)
             self._retry_at = _get_loop_time() + RETRY_SECONDS
         elif outcome.result():
             _log.info("checkpoint created", index=index)
-            self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
+            self._due_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._due_index = index + self._entries_min
             paths = self._journal.drop_segments_before(index + 1, self._compute_keep_bytes())
             self._executor.submit(_delete_files, paths)
 
     def _compute_keep_bytes(self) -> int:
-        """Return how much of the journal to retain: at most half of the space that it and free space take together."""
+        """Return how many bytes of the journal to retain: at most half of its size plus the free disk space."""
         if not self.history.keep_bytes:
             return 0
         return min(self.history.keep_bytes, (free_bytes(self._directory) + self._journal.size_bytes) // 2)
@@ -140,8 +140,8 @@ def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_st
     finally:
         shutil.rmtree(temporary_path, ignore_errors=True)
     sync_directory(directory)
-    for other, path in list_checkpoints(directory).items():
-        if other < index:
+    for other_index, path in list_checkpoints(directory).items():
+        if other_index < index:
             shutil.rmtree(path)
     return True
 

@@ -31,7 +31,7 @@ _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
 _SHORT_PREFIX_BYTES: Final = min(map(len, _CLASS_PREFIXES))
 _SHORT_PREFIXES: Final = frozenset(prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX))
 
-_APPLIED: Final = Struct(">QQ")
+_APPLIED_POSITION: Final = Struct(">QQ")
 
 
 class StateMachine:
@@ -49,7 +49,7 @@ class StateMachine:
     def reload(self) -> None:
         """Reread the applied position from the backend. Call this after the entire store was replaced."""
         record = self.backend.get(APPLIED_KEY)
-        self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED.unpack(record)
+        self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED_POSITION.unpack(record)
         self.traces.discard_all()
         if self.on_entry is not None:
             self.on_entry(self.applied_index, self.applied_term, None)
@@ -89,7 +89,7 @@ class StateMachine:
         """Apply `changes`, if any, and record `index` as applied, in one atomic step."""
         if index != self.applied_index + 1:
             raise ValueError(f"entry {index} does not follow {self.applied_index}")
-        self.backend.apply([*changes, (APPLIED_KEY, _APPLIED.pack(index, term))])
+        self.backend.apply([*changes, (APPLIED_KEY, _APPLIED_POSITION.pack(index, term))])
         self.applied_index, self.applied_term = index, term
         if self.on_entry is not None:
             self.on_entry(index, term, command)

@@ -122,7 +122,7 @@ class GroupCommit:
         self._wake_drain_waiters()
 
     async def drain(self) -> None:
-        """Wait until everything queued is settled."""
+        """Wait until every queued write has been committed or has failed."""
         while self._queue or self._is_proposed:
             waiter = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(lambda waiter=waiter: waiter.done() or waiter.set_result(None))  # type: ignore[misc]

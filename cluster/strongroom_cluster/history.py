@@ -38,7 +38,10 @@ class CommittedEntry(NamedTuple):
 
 
 StoredReader = Callable[[int, int, int], Awaitable[list[CommittedEntry]]]
-"""Takes the first index, the last index and a size limit. Returns consecutive entries, or none if the first is gone."""
+"""Takes the first index, the last index and a size limit.
+
+Returns consecutive entries, or none if the first was compacted.
+"""
 
 
 def decode_typed_entry(index: int, term: int, data: bytes) -> CommittedEntry:
@@ -53,11 +56,11 @@ async def _read_nothing(_first: int, _last: int, _bytes_max: int) -> list[Commit
 
 
 class LogHistory:
-    """The applied entries of a node's log. It costs nothing until `retain` is called."""
+    """The applied entries of a node's log. Nothing is cached or retained until `retain` is called."""
 
     def __init__(self, machine: StateMachine, read_stored: StoredReader = _read_nothing) -> None:
         self.keep_bytes = 0
-        """How much of the log compaction must leave, beyond what recovery needs."""
+        """How many bytes of the log compaction must retain, beyond what recovery needs."""
         self.last_write: CommittedEntry | None = None
         """The last applied entry with a command, if there was one since `retain` and since the state was replaced."""
         self._machine = machine

@@ -85,7 +85,7 @@ class MemoryJournal:
         self.first_index = 1
         self.last_index = 0
 
-    def append(self, index: int, term: int, data: bytes) -> None:  # noqa: ARG002  -- nothing is kept
+    def append(self, index: int, term: int, data: bytes) -> None:  # noqa: ARG002  -- nothing is stored
         """Record the entry's index only."""
         self.last_index = index
 
@@ -96,7 +96,7 @@ class MemoryJournal:
         """Set the last index."""
         self.last_index = index
 
-    def replay(self, after: int) -> Iterator[JournalEntry]:  # noqa: ARG002  -- nothing was kept
+    def replay(self, after: int) -> Iterator[JournalEntry]:  # noqa: ARG002  -- nothing is stored
         """Yield no entries."""
         return iter(())
 
@@ -131,9 +131,9 @@ class FileJournal:
         self._segments: list[Segment] = []
         self._file = -1
         self._buffer: list[bytes] = []
-        self._buffered = 0
+        self._buffered_bytes = 0
         self.last_index = 0
-        self._durable = 0
+        self._durable_index = 0
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._recover_segments(trusted_index)
         if rewrite and self._segments:
@@ -150,18 +150,18 @@ class FileJournal:
     @property
     def size_bytes(self) -> int:
         """Return the total size of all records."""
-        return sum(segment.end - HEADER_BYTES for segment in self._segments) + self._buffered
+        return sum(segment.end - HEADER_BYTES for segment in self._segments) + self._buffered_bytes
 
     def append(self, index: int, term: int, data: bytes) -> None:
         """Queue an entry. If the segment is full, sync it and start a new one first. Raises JournalFull."""
         if index != self.last_index + 1 and (self._segments or self.last_index):
             raise ValueError(f"entry {index} does not follow {self.last_index}")
-        encoded = record.encode(index, term, self._durable, data)
-        if not self._segments or self._segments[-1].end + self._buffered + len(encoded) > self._segments[-1].size:
+        encoded = record.encode(index, term, self._durable_index, data)
+        if not self._segments or self._segments[-1].end + self._buffered_bytes + len(encoded) > self._segments[-1].size:
             self.sync()
             self._create_segment(index, len(encoded))
         self._buffer.append(encoded)
-        self._buffered += len(encoded)
+        self._buffered_bytes += len(encoded)
         self.last_index = index
 
     def sync(self) -> None:
@@ -181,8 +181,8 @@ class FileJournal:
         segment.end += len(data)
         self.written_bytes += len(data)
         self._buffer.clear()
-        self._buffered = 0
-        self._durable = self.last_index
+        self._buffered_bytes = 0
+        self._durable_index = self.last_index
 
     def _roll_back_write(self, segment: Segment) -> None:
         """Discard buffered entries and truncate a partial write. Some file systems run out of space only on write.
@@ -190,8 +190,8 @@ class FileJournal:
         A failed sync would be fatal, but a failed write is recoverable. The segment accepts no further entries.
         """
         self._buffer.clear()
-        self._buffered = 0
-        self.last_index = self._durable
+        self._buffered_bytes = 0
+        self.last_index = self._durable_index
         os.ftruncate(self._file, segment.end)
         os.fsync(self._file)
         segment.size = segment.end
@@ -244,7 +244,7 @@ class FileJournal:
         if not self._segments or index < self.first_index - 1:
             raise ValueError(f"entries up to {index} are not in the journal any more")
         self._buffer.clear()
-        self._buffered = 0
+        self._buffered_bytes = 0
         self.close()
         while len(self._segments) > 1 and self._segments[-1].first > index + 1:
             self._segments.pop().path.unlink()
@@ -253,7 +253,7 @@ class FileJournal:
         segment.end = self._find_offset_after(segment, index)
         segment.size = zero_segment_tail(segment.path, segment.end, segment.size)
         self.last_index = index
-        self._durable = min(self._durable, index)
+        self._durable_index = min(self._durable_index, index)
         self._file = os.open(segment.path, os.O_RDWR | os.O_CLOEXEC)
 
     def _find_offset_after(self, segment: Segment, index: int) -> int:
@@ -273,12 +273,12 @@ class FileJournal:
         A crash may leave no segment at all; the caller must detect that and repeat the reset.
         """
         self._buffer.clear()
-        self._buffered = 0
+        self._buffered_bytes = 0
         self.close()
         while self._segments:
             self._segments.pop().path.unlink()
         sync_directory(self._directory)
-        self.last_index = self._durable = index
+        self.last_index = self._durable_index = index
         self._create_segment(index + 1, 0)
 
     def reset_by_rename(self, new_directory: Path, old_directory: Path, index: int) -> None:
@@ -288,12 +288,12 @@ class FileJournal:
         `old_directory`. A crash may leave no directory; the caller must detect that and create one.
         """
         self._buffer.clear()
-        self._buffered = 0
+        self._buffered_bytes = 0
         self.close()
         self._directory.rename(old_directory)
         new_directory.rename(self._directory)
         sync_directory(self._directory.parent)
-        self.last_index = self._durable = index
+        self.last_index = self._durable_index = index
         path = segment_path(self._directory, index + 1)
         self._segments = [Segment(path, index + 1, HEADER_BYTES, path.stat().st_size)]
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -348,19 +348,19 @@ class FileJournal:
                 self._register_segment_unverified(path, last)
             else:
                 self._recover_segment(path, is_last=next_path is None)
-        self._durable = self.last_index
+        self._durable_index = self.last_index
         if self._segments:
             self._file = os.open(self._segments[-1].path, os.O_RDWR | os.O_CLOEXEC)
 
     def _register_segment_unverified(self, path: Path, last: int) -> None:
         with path.open("rb") as file:
-            first = self._check_head(path, file.read(HEADER_BYTES))
+            first = self._verify_segment_header(path, file.read(HEADER_BYTES))
         size = path.stat().st_size
         self._segments.append(Segment(path, first, size, size))
         self.last_index = last
 
-    def _check_head(self, path: Path, head: bytes) -> int:
-        first = read_first_index(path, head)
+    def _verify_segment_header(self, path: Path, header: bytes) -> int:
+        first = read_first_index(path, header)
         if self._segments and first != self.last_index + 1:
             raise JournalCorrupt(
                 f"{path} begins with index {first}, but the segment before it ends with {self.last_index}: "
@@ -370,7 +370,7 @@ class FileJournal:
 
     def _recover_segment(self, path: Path, *, is_last: bool) -> None:
         buffer = path.read_bytes()
-        first = self._check_head(path, buffer)
+        first = self._verify_segment_header(path, buffer)
         self.last_index = first - 1
         offset = HEADER_BYTES
         while True:

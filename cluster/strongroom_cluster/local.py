@@ -126,10 +126,10 @@ class LocalLog:
             batch = self._append_batch(batch)
             if not self.sync_speed.is_slow:
                 self._record_sync_duration(_measure_seconds(self._journal.sync))
-                self._finish(batch)
+                self._apply_and_acknowledge(batch)
                 return
         except JournalFull as error:
-            self._finish(self._reject_unwritten(batch, error))
+            self._apply_and_acknowledge(self._reject_unwritten(batch, error))
             return
         except (OSError, ValueError) as error:
             self._fail_log(batch, error)
@@ -171,11 +171,11 @@ class LocalLog:
             return
         else:
             self._record_sync_duration(sync_future.result())
-        self._finish(batch)
+        self._apply_and_acknowledge(batch)
         if self._queued and self._state is LeadershipState.ACTIVE:
             self._run_sync_round()
 
-    def _finish(self, batch: list[_Proposal]) -> None:
+    def _apply_and_acknowledge(self, batch: list[_Proposal]) -> None:
         """Apply durable commands and acknowledge them."""
         for applied_count, proposal in enumerate(batch):
             try:
@@ -183,7 +183,7 @@ class LocalLog:
             except StoreFull as error:
                 self._roll_back_batch(batch[applied_count:], error)
                 return
-            except Exception as error:  # noqa: BLE001  -- whatever it was, the store and the log differ now
+            except Exception as error:  # noqa: BLE001  -- after any error, the store and the log differ now
                 self._fail_log(batch[applied_count:], error)
                 return
             if not proposal.future.done():

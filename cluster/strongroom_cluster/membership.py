@@ -50,7 +50,7 @@ class Members:
         """Raise MembersInvalid for duplicate or invalid node IDs, or too many members."""
         names = [*self.voters, *self.learners]
         if len(set(names)) != len(names) or len(names) > MEMBERS_MAX:
-            raise MembersInvalid("a node is named twice, or there are too many")
+            raise MembersInvalid("a node ID is duplicated, or there are too many members")
         if not all(0 < len(name) <= NAME_CHARACTERS_MAX for name in names):
             raise MembersInvalid("a node id is empty or too long")
 
@@ -101,7 +101,7 @@ def require_single_change(old: Members, new: Members) -> None:
     This holds if at most one voter is added or removed (Raft dissertation §4.1).
     """
     if len(set(old.voters) ^ set(new.voters)) > 1:
-        raise MembershipChangeRejected("only one voter may come or go at a time")
+        raise MembershipChangeRejected("only one voter may be added or removed at a time")
     if not new.voters:
         raise MembershipChangeRejected("a cluster needs a voter")
     if new.generation < old.generation or new.format < old.format:
@@ -155,7 +155,7 @@ def decode_members(data: bytes) -> Members:
                 )
             return Members(dict(voters), dict(learners), generation, common_format)
         case _:
-            raise MembersInvalid("a configuration has a wrong shape or version")
+            raise MembersInvalid("a configuration is malformed or has an unsupported version")
 
 
 def _to_sorted_pairs(nodes: Mapping[str, str]) -> list[list[str]]:

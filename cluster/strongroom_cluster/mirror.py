@@ -69,8 +69,8 @@ class MirrorLog:
             while writer_era != self.era:
                 self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
-                before, writer_era = writer_era, await self._request_index()
-                if writer_era == before:
+                previous_era, writer_era = writer_era, await self._request_index()
+                if writer_era == previous_era:
                     self.era = writer_era
                     self.poll_changes()
                     for listener in self.on_replaced:
@@ -97,10 +97,10 @@ class MirrorLog:
             self.poll_changes()
         return self.applied_index >= index
 
-    def propose(self, command: bytes) -> asyncio.Future[int]:  # noqa: ARG002  -- refused whatever it is
+    def propose(self, command: bytes) -> asyncio.Future[int]:  # noqa: ARG002  -- every command is rejected
         """Reject the command."""
         rejection: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        rejection.set_exception(ProposalRejected("this process only reads"))
+        rejection.set_exception(ProposalRejected("this process is read-only"))
         return rejection
 
     def watch(self, listener: Callable[[LeadershipState], None]) -> None:

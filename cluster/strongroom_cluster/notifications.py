@@ -61,7 +61,7 @@ class LogNotifier:
         try:
             for listener in self.on_applied:
                 listener(index)
-        except Exception as error:  # noqa: BLE001  -- see above
+        except Exception as error:  # noqa: BLE001  -- passed to `fail`
             fail(error)
         if self._index_waiters:
             for awaited_index, waiter in self._index_waiters:

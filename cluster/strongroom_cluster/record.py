@@ -56,9 +56,9 @@ class RecordState(Enum):
     """The state of the record at an offset."""
 
     END = "end"  # nothing was written here
-    VALID = "good"
+    VALID = "valid"
     TORN = "torn"  # a write was interrupted
-    CORRUPT = "damaged"  # no interrupted write explains this
+    CORRUPT = "corrupt"  # no interrupted write explains this
 
 
 def encode(index: int, term: int, durable: int, data: bytes) -> bytes:
@@ -91,15 +91,15 @@ def classify_record(buffer: bytes, offset: int) -> tuple[RecordState, RecordHead
         if read_data(buffer, offset, header) is not None:
             return RecordState.VALID, header
         return (RecordState.TORN if _is_body_torn(buffer, offset, header) else RecordState.CORRUPT), header
-    written = count_written_bytes(buffer)
-    if written <= offset:
+    written_bytes = count_written_bytes(buffer)
+    if written_bytes <= offset:
         return RecordState.END, None
-    return (RecordState.TORN if _is_header_torn(buffer, offset, written) else RecordState.CORRUPT), None
+    return (RecordState.TORN if _is_header_torn(buffer, offset, written_bytes) else RecordState.CORRUPT), None
 
 
-def _is_header_torn(buffer: bytes, offset: int, written: int) -> bool:
+def _is_header_torn(buffer: bytes, offset: int, written_bytes: int) -> bool:
     """Return whether a header is invalid because only its start, or only one of its sectors, was written."""
-    if written < offset + HEADER_BYTES:
+    if written_bytes < offset + HEADER_BYTES:
         return True
     sector_boundary = offset - offset % SECTOR_BYTES + SECTOR_BYTES
     parts = (
@@ -126,19 +126,19 @@ def find_durability_proof(buffer: bytes, offset: int, index: int) -> tuple[int, 
 
     Every offset is searched, because the length of the record at `offset` may be corrupt. Runs in linear time.
     """
-    written = buffer[: count_written_bytes(buffer)] + b"\x00"
+    written_data = buffer[: count_written_bytes(buffer)] + b"\x00"
     # Indexes after this one share their upper five bytes with it, or with it plus 2**24.
     index_prefixes = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
     candidates: list[tuple[int, RecordHeader]] = []
     for index_prefix in index_prefixes:
-        position = written.find(index_prefix, offset + 4)
+        position = written_data.find(index_prefix, offset + 4)
         while position >= 0:
             start = position - 4
-            header = decode_header(written, start) if start > offset else None
-            if header is not None and header.durable >= index and read_data(written, start, header) is not None:
+            header = decode_header(written_data, start) if start > offset else None
+            if header is not None and header.durable >= index and read_data(written_data, start, header) is not None:
                 candidates.append((start, header))
                 break
-            position = written.find(index_prefix, position + 1)
+            position = written_data.find(index_prefix, position + 1)
     return min(candidates, key=lambda pair: pair[0], default=None)
 
 

@@ -23,7 +23,7 @@ FORMAT: Final = 1
 IMPORTED_FORMAT: Final = 2
 """The format of a directory that a takeover or migration has filled. Its layout is the same.
 
-The state may be on hold, which releases that know only format 1 would ignore: they would revoke and rotate credentials.
+The state may be on hold, which releases with only format 1 would ignore: they would revoke and rotate credentials.
 """
 
 IMPORT_DIRECTORY: Final = "unfinished-import"
@@ -40,9 +40,9 @@ class StateMarker:
     is_clean: bool
     format: int = FORMAT
 
-    def is_store_intact(self, boot: str) -> bool:
+    def is_store_intact(self, boot_id: str) -> bool:
         """Return whether the live store is intact: it was closed cleanly, or the machine has not rebooted."""
-        return self.is_clean or (self.boot == boot and bool(boot))
+        return self.is_clean or (self.boot == boot_id and bool(boot_id))
 
 
 class StoreSource(Enum):
@@ -55,13 +55,13 @@ class StoreSource(Enum):
 
 
 def choose_store_source(
-    marker: StateMarker | None, boot: str, checkpoint: int | None, *, has_live_store: bool, journal_first: int | None
+    marker: StateMarker | None, boot_id: str, checkpoint: int | None, *, has_live_store: bool, journal_first: int | None
 ) -> StoreSource:
     """Choose the source of the live store. `journal_first` is None without a journal. Raises StoreCorrupt.
 
-    `boot` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
+    `boot_id` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
     """
-    if has_live_store and marker is not None and marker.is_store_intact(boot):
+    if has_live_store and marker is not None and marker.is_store_intact(boot_id):
         return StoreSource.LIVE
     if checkpoint is not None:
         if journal_first is not None and journal_first > checkpoint + 1:
@@ -113,13 +113,17 @@ class StoreDirectory:
             raise StoreCorrupt(f"a takeover or migration into {self.path} was interrupted: run that command again")
         shutil.rmtree(self.path / IMPORT_DIRECTORY, ignore_errors=True)  # a restore deletes the marker for a moment
         marker = self.read_marker()
-        names = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
-        first = int(names[0].stem) if names and names[0].stem.isdecimal() else None
-        latest = max(list_checkpoints(self.path), default=None)
+        segment_paths = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
+        first_index = int(segment_paths[0].stem) if segment_paths and segment_paths[0].stem.isdecimal() else None
+        latest_checkpoint = max(list_checkpoints(self.path), default=None)
         has_live_store = (self.live / DATA_FILE).exists()
-        source = choose_store_source(marker, read_boot_id(), latest, has_live_store=has_live_store, journal_first=first)
+        source = choose_store_source(
+            marker, read_boot_id(), latest_checkpoint, has_live_store=has_live_store, journal_first=first_index
+        )
         if source is not StoreSource.LIVE:
-            self._rebuild_live_store(None if latest is None else list_checkpoints(self.path)[latest])
+            self._rebuild_live_store(
+                None if latest_checkpoint is None else list_checkpoints(self.path)[latest_checkpoint]
+            )
         return source, marker is not None and marker.is_clean
 
     def read_marker(self) -> StateMarker | None:
@@ -133,7 +137,7 @@ class StoreDirectory:
             return StateMarker("", is_clean=False)
         if marker.format > IMPORTED_FORMAT:
             raise StoreCorrupt(
-                f"{self.path} has format {marker.format}; this program knows {IMPORTED_FORMAT}: use a newer one"
+                f"{self.path} has format {marker.format}; this program supports {IMPORTED_FORMAT}: use a newer version"
             )
         self.format = marker.format
         return marker

@@ -16,9 +16,9 @@ from strongroom_storage.files import is_disk_full_error
 
 MAGIC: Final = b"STRGJRNL"
 FORMAT: Final = 1
-_HEAD: Final = Struct(">8sIQ")
+_HEADER_FIELDS: Final = Struct(">8sIQ")
 _CRC: Final = Struct(">I")
-HEADER_BYTES: Final = _HEAD.size + _CRC.size
+HEADER_BYTES: Final = _HEADER_FIELDS.size + _CRC.size
 
 # The advice to operators in errors about corruption.
 CORRUPTION_ADVICE: Final = (
@@ -39,8 +39,8 @@ class Segment:
 
 def build_segment_header(first: int) -> bytes:
     """Build the header of the segment that starts at index `first`."""
-    head = _HEAD.pack(MAGIC, FORMAT, first)
-    return head + _CRC.pack(crc32(head))
+    header_fields = _HEADER_FIELDS.pack(MAGIC, FORMAT, first)
+    return header_fields + _CRC.pack(crc32(header_fields))
 
 
 def segment_path(directory: Path, first: int) -> Path:
@@ -50,8 +50,11 @@ def segment_path(directory: Path, first: int) -> Path:
 
 def read_first_index(path: Path, buffer: bytes) -> int:
     """Return a segment's first index. Raises JournalCorrupt unless its header is valid and matches its name."""
-    if len(buffer) >= HEADER_BYTES and crc32(buffer[: _HEAD.size]) == _CRC.unpack_from(buffer, _HEAD.size)[0]:
-        magic, version, first = _HEAD.unpack_from(buffer)
+    if (
+        len(buffer) >= HEADER_BYTES
+        and crc32(buffer[: _HEADER_FIELDS.size]) == _CRC.unpack_from(buffer, _HEADER_FIELDS.size)[0]
+    ):
+        magic, version, first = _HEADER_FIELDS.unpack_from(buffer)
         if magic == MAGIC and version == FORMAT and path.stem == f"{first:020d}":
             return int(first)
     raise JournalCorrupt(

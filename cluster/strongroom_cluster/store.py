@@ -26,7 +26,7 @@ from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("strongroom.store")
 
-_DISK_FULL_MESSAGE: Final = f"{SEGMENT_BYTES >> 20} MiB must be free, for that is how the log grows"
+_DISK_FULL_MESSAGE: Final = f"{SEGMENT_BYTES >> 20} MiB must be free for the next journal segment"
 
 
 def _ignore_failure(_error: BaseException) -> None:
@@ -173,14 +173,14 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
     with ExitStack() as undo:
         backend = LMDBBackend(directory.live)
         undo.callback(backend.close)
-        applied = StateMachine(backend).applied_index
-        trusted = applied if source is StoreSource.LIVE else 0
-        journal = FileJournal(directory.journal, trusted_index=trusted, rewrite=not was_clean)
+        applied_index = StateMachine(backend).applied_index
+        trusted_index = applied_index if source is StoreSource.LIVE else 0
+        journal = FileJournal(directory.journal, trusted_index=trusted_index, rewrite=not was_clean)
         undo.callback(journal.close)
-        if journal.last_index < applied:
+        if journal.last_index < applied_index:
             raise StoreCorrupt(
                 f"{directory.journal} ends at {journal.last_index}, but {directory.live} has applied"
-                f" {applied}: files are"
+                f" {applied_index}: files are"
                 " missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
             )
         directory.write_marker(is_clean=False)

@@ -12,18 +12,18 @@ MEAN_SECONDS_MAX: Final = 0.002
 class SyncSpeed:
     """The durations of recent syncs.
 
-    `is_shared` is true while a checkpoint is being written, which delays syncs on any disk.
+    `is_checkpointing` is true while a checkpoint is being written, which delays syncs on any disk.
     """
 
     def __init__(self) -> None:
-        self.is_shared = False
+        self.is_checkpointing = False
         self._seconds: deque[float] = deque(maxlen=WINDOW_SYNCS)
         self._total = 0.0
 
     @property
     def is_slow(self) -> bool:
         """Return whether the next sync should run on a thread."""
-        return self.is_shared or self._total > MEAN_SECONDS_MAX * WINDOW_SYNCS
+        return self.is_checkpointing or self._total > MEAN_SECONDS_MAX * WINDOW_SYNCS
 
     def record_sync(self, seconds: float) -> None:
         """Record the duration of a sync."""

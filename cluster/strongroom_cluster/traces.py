@@ -41,20 +41,20 @@ class RequestTraces:
     """The traces of the requests that this node has forwarded and is waiting for."""
 
     def __init__(self) -> None:
-        self._sent: dict[bytes, _Trace] = {}
+        self._traces: dict[bytes, _Trace] = {}
         self._active_term = 0
 
     def start_trace(self, request: str, active_term: int) -> None:
         """Start tracing a request. A leadership that started after `active_term` never executes it."""
-        self._sent[request.encode()] = _Trace(active_term, [])
+        self._traces[request.encode()] = _Trace(active_term, [])
 
     def stop_trace(self, request: str) -> None:
         """Stop tracing a request that has completed or was abandoned."""
-        self._sent.pop(request.encode(), None)
+        self._traces.pop(request.encode(), None)
 
     def find_writes(self, request: str) -> list[TracedWrite] | None:
         """Return all transactions that a request has written, or None if that is unknown or not yet final."""
-        trace = self._sent.get(request.encode())
+        trace = self._traces.get(request.encode())
         return trace.written if trace is not None and trace.active_term < self._active_term else None
 
     # Called by the state machine
@@ -65,12 +65,12 @@ class RequestTraces:
 
     def record_applied(self, index: int, keys: Sequence[bytes | None]) -> None:
         """Record the tagged transactions among the keys of an applied command."""
-        if not self._sent:
+        if not self._traces:
             return
         for position, key in enumerate(keys):
             if key is not None and key.startswith(REQUEST_TAG_PREFIX):
                 request, _, count = key[len(REQUEST_TAG_PREFIX) :].rpartition(b"/")
-                trace = self._sent.get(request)
+                trace = self._traces.get(request)
                 if trace is not None:
                     tagged_keys = keys[position - int(count) : position]
                     trace.written.append(
@@ -81,4 +81,4 @@ class RequestTraces:
 
     def discard_all(self) -> None:
         """Discard all traces after the state was replaced, because this node has not seen the skipped entries."""
-        self._sent.clear()
+        self._traces.clear()

@@ -19,14 +19,14 @@ from strongroom_storage.entry import APPLIED_KEY
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import sync_directory
 
-_APPLIED: Final = Struct(">QQ")
+_APPLIED_POSITION: Final = Struct(">QQ")
 _BATCH_RECORDS: Final = 256
 _BATCH_BYTES: Final = 4 << 20
 _IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
 _IMPORT_NAME_PREFIXES: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
 """The prefixes of the file names that an import creates before its marker."""
 
-_ROSTER_PREFIX: Final = b"core/raft/nodes/"
+_NODE_RECORDS_PREFIX: Final = b"core/raft/nodes/"
 """The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
 
 
@@ -43,13 +43,15 @@ class ExportedState(NamedTuple):
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate in key order over the records that are independent of the storage type and of its nodes."""
-        return (item for item in self.view.items() if is_archived(item[0]) and not item[0].startswith(_ROSTER_PREFIX))
+        return (
+            item for item in self.view.items() if is_archived(item[0]) and not item[0].startswith(_NODE_RECORDS_PREFIX)
+        )
 
 
 @contextmanager
 def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
     """Yield a point-in-time view of a store, valid until the block exits."""
-    index, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
+    index, term = _APPLIED_POSITION.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED_POSITION.size))
     read_view = backend.open_read_view()
     try:
         yield ExportedState(read_view, index, term)
@@ -128,7 +130,7 @@ def _write_store(directory: Path, state: ExportedState, local_records: Sequence[
         for batch in _split_into_batches(state.records()):
             store.append(batch)
             store.trim()
-        store.apply([*local_records, (APPLIED_KEY, _APPLIED.pack(state.log_index, state.term))])
+        store.apply([*local_records, (APPLIED_KEY, _APPLIED_POSITION.pack(state.log_index, state.term))])
         store.sync()
     finally:
         store.close()

@@ -27,9 +27,9 @@ class RequestWrites(msgspec.Struct):
     era: int = 0
     index: int = 0
     pending: int = 0
-    is_uncertain: bool = False
-    has_acted: bool = False
-    basis: WriteFuture | None = None
+    has_unknown_outcome: bool = msgspec.field(name="is_uncertain", default=False)
+    has_side_effect: bool = msgspec.field(name="has_acted", default=False)
+    last_seen_write: WriteFuture | None = msgspec.field(name="basis", default=None)
     """The latest write that was in flight when this request opened a transaction."""
     request: str = ""
     """The ID of a forwarded request that its sender traces in the log (`traces.py`); otherwise empty."""
@@ -39,11 +39,11 @@ class RequestWrites(msgspec.Struct):
     @property
     def has_no_effect(self) -> bool:
         """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
-        return not (self.index or self.pending or self.is_uncertain or self.has_acted)
+        return not (self.index or self.pending or self.has_unknown_outcome or self.has_side_effect)
 
     def track_write(self, future: WriteFuture) -> None:
         """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
-        self.basis = None
+        self.last_seen_write = None
         self.pending += 1
         future.add_done_callback(partial(self._record_outcome, future))
 
@@ -54,12 +54,12 @@ class RequestWrites(msgspec.Struct):
         written. Also raises NotActive if leadership was interrupted since the request was forwarded, because the sender
         may have retried it on another node.
         """
-        if self.basis is not None and self.basis.error is not None:
+        if self.last_seen_write is not None and self.last_seen_write.error is not None:
             raise NotActive("a write that this request read was not committed")
         if self.request and self.has_lost_leadership():
             raise NotActive("the node that forwarded this request has since switched to another leader")
         if not last_write.is_settled:
-            self.basis = last_write
+            self.last_seen_write = last_write
 
     async def wait_for_seen_writes(self) -> None:
         """Wait until all writes that the request has seen are committed.
@@ -67,10 +67,10 @@ class RequestWrites(msgspec.Struct):
         If one fails, the request's results must be discarded. Raises NotActive if the request can be retried, LogFull
         if a retry would not help, or CommitUnknown if the request has had effects of its own.
         """
-        if self.basis is None:
+        if self.last_seen_write is None:
             return
         try:
-            await self.basis
+            await self.last_seen_write
         except StorageError as error:
             if not self.has_no_effect:
                 raise CommitUnknown("a write that this request depends on was rejected or lost") from error
@@ -83,7 +83,7 @@ class RequestWrites(msgspec.Struct):
         if future.error is None:
             self.index = max(self.index, future.result())
         else:
-            self.is_uncertain = self.is_uncertain or isinstance(future.error, CommitUnknown)
+            self.has_unknown_outcome = self.has_unknown_outcome or isinstance(future.error, CommitUnknown)
 
 
 CURRENT_WRITES: Final[ContextVar[RequestWrites | None]] = ContextVar("changes", default=None)
@@ -100,4 +100,4 @@ def record_side_effect() -> None:
     """Mark the current request as having a side effect outside the store, such as a membership change."""
     request_writes = CURRENT_WRITES.get()
     if request_writes is not None:
-        request_writes.has_acted = True
+        request_writes.has_side_effect = True

@@ -45,8 +45,8 @@ _REQUIREMENTS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
     "sslcrldir": ((), "a directory of CRLs is not read"),
 }
 """Parameters that asyncpg cannot enforce: the values that require nothing, and the advice for any other."""
-_TARGET: Final = frozenset({"dbname", "host", "password", "port", "sslmode", "user"})
-_CLIENT_PARAMETERS: Final = IGNORED | _OPTIONS | _REQUIREMENTS.keys() | _TARGET
+_TARGET_PARAMETERS: Final = frozenset({"dbname", "host", "password", "port", "sslmode", "user"})
+_CLIENT_PARAMETERS: Final = IGNORED | _OPTIONS | _REQUIREMENTS.keys() | _TARGET_PARAMETERS
 
 _URL: Final = re.compile(
     r"\s*postgres(?:ql)?://(?:(?P<user>[^/?:]*)(?::(?P<password>[^/?]*))?@)?(?P<hosts>[^/?@]*)"
@@ -71,7 +71,7 @@ class ConninfoInvalid(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Conninfo:
-    """The parameters of a connection, sorted by who acts on them. An empty string means "not given"."""
+    """The parameters of a connection, grouped by what consumes them. An empty string means "not given"."""
 
     hosts: tuple[tuple[str, int], ...]
     dbname: str
@@ -95,8 +95,8 @@ class _Token(NamedTuple):
 def parse_parameters(text: str, *, strict: bool = False, shell_quoting: bool = False) -> dict[str, str]:
     """Return the non-empty parameters by name; of a repeated one, the last. Raises ConninfoInvalid.
 
-    `strict` rejects a query item without `=`, as libpq does and pgx does not. `shell_quoting` keeps what the
-    storage's configuration has always meant: `name="a b"` is quoted, `name= next=1` is empty, and a backslash in
+    `strict` rejects a query item without `=`, as libpq does and pgx does not. `shell_quoting` selects the
+    syntax of the storage's configuration: `name="a b"` is quoted, `name= next=1` is empty, and a backslash in
     quotes stays unless it precedes that quote or another backslash.
     """
     parameters: dict[str, str] = {}
@@ -119,7 +119,7 @@ def replace_passwords(text: str, placeholder: str) -> str:
 
 
 def resolve_parameters(parameters: Mapping[str, str], *, strict: bool = False) -> Conninfo:
-    """Validate parameters and sort them. Raises ConninfoInvalid.
+    """Validate and group the parameters. Raises ConninfoInvalid.
 
     `strict` rejects lists of hosts and ports of different lengths, as libpq does and pgx does not.
     """

@@ -30,11 +30,11 @@ def has_space_for(directory: Path, size: int) -> bool:
         return False
     probe = directory / "probe.new"
     try:
-        handle = os.open(probe, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+        descriptor = os.open(probe, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         try:
-            os.posix_fallocate(handle, 0, size)  # only an allocation detects a quota
+            os.posix_fallocate(descriptor, 0, size)  # only an allocation detects a quota
         finally:
-            os.close(handle)
+            os.close(descriptor)
             probe.unlink(missing_ok=True)
     except OSError as error:
         if is_disk_full_error(error):
@@ -45,11 +45,11 @@ def has_space_for(directory: Path, size: int) -> bool:
 
 def sync_directory(directory: Path) -> None:
     """Sync a directory so that its entries are durable."""
-    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(handle)
+        os.fsync(descriptor)
     finally:
-        os.close(handle)
+        os.close(descriptor)
 
 
 def open_subdirectory(root: Path, parts: Iterable[str]) -> int:
@@ -59,41 +59,41 @@ def open_subdirectory(root: Path, parts: Iterable[str]) -> int:
     in a link after a check. Raises OSError with the full path of the component that failed.
     """
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-    current_path, handle = root, -1
+    current_path, descriptor = root, -1
     try:
-        handle = os.open(root, flags)
+        descriptor = os.open(root, flags)
         for part in parts:
             current_path = current_path / part
             with suppress(FileExistsError):
-                os.mkdir(part, 0o700, dir_fd=handle)
-                os.fsync(handle)
-            child_handle = os.open(part, flags, dir_fd=handle)
-            os.close(handle)
-            handle = child_handle
+                os.mkdir(part, 0o700, dir_fd=descriptor)
+                os.fsync(descriptor)
+            child_descriptor = os.open(part, flags, dir_fd=descriptor)
+            os.close(descriptor)
+            descriptor = child_descriptor
     except OSError as error:
-        if handle >= 0:
-            os.close(handle)
+        if descriptor >= 0:
+            os.close(descriptor)
         error.filename = str(current_path)
         raise
-    return handle
+    return descriptor
 
 
 def replace_file(path: Path, content: bytes) -> None:
     """Replace a small file atomically and durably, with mode 0600."""
     temporary_path = path.with_name(path.name + ".new")
     temporary_path.unlink(missing_ok=True)  # a file left by a crash may have another mode, or be a symlink
-    handle = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
-        write_all(handle, content, 0)
-        os.fsync(handle)
+        write_all(descriptor, content, 0)
+        os.fsync(descriptor)
     finally:
-        os.close(handle)
+        os.close(descriptor)
     temporary_path.replace(path)
     sync_directory(path.parent)
 
 
-def write_all(handle: int, content: bytes, offset: int) -> None:
+def write_all(descriptor: int, content: bytes, offset: int) -> None:
     """Write all of `content` at an offset. A full disk can cause a short write and fail only on the next call."""
     written = 0
     while written < len(content):
-        written += os.pwrite(handle, content[written:] if written else content, offset + written)
+        written += os.pwrite(descriptor, content[written:] if written else content, offset + written)

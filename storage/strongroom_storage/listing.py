@@ -11,8 +11,8 @@ from strongroom_storage.backend import KeyScanner, RecordScanner, Seek
 from strongroom_storage.entry import INDEX
 from strongroom_storage.errors import KeyTooLong
 
-_AFTER_SLASH = b"0"
-_JUST_AFTER = b"\x00"
+_BYTE_AFTER_SLASH = b"0"
+_SUCCESSOR_SUFFIX = b"\x00"
 _FIRST_DATA_KEY = b"\x01"  # internal keys start with NUL and are never listed
 _POSITION_BYTES_MAX = 511  # the longest key that LMDB can seek
 
@@ -32,7 +32,7 @@ def list_page(
     subdirectories.
     """
     names: list[str] = []
-    skip = len(prefix)
+    prefix_length = len(prefix)
     position = _compute_start_position(prefix, after)
     leaf_count = 0
     while len(names) != limit:
@@ -43,21 +43,21 @@ def list_page(
         key = seek(position)
         if key is None or not key.startswith(prefix):
             break
-        slash = key.find(b"/", skip)
+        slash = key.find(b"/", prefix_length)
         if slash < 0:
-            names.append(key[skip:].decode())
-            position = key + _JUST_AFTER
+            names.append(key[prefix_length:].decode())
+            position = key + _SUCCESSOR_SUFFIX
             leaf_count += 1
         else:
-            names.append(key[skip : slash + 1].decode())
-            position = key[:slash] + _AFTER_SLASH
+            names.append(key[prefix_length : slash + 1].decode())
+            position = key[:slash] + _BYTE_AFTER_SLASH
             leaf_count = 0
     return names
 
 
 def _append_batches(scan: KeyScanner, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
     """Append names from `position` up to a subdirectory, the end or the limit. Return the position to resume at."""
-    end = prefix[:-1] + _AFTER_SLASH if prefix else b"\xff"
+    end = prefix[:-1] + _BYTE_AFTER_SLASH if prefix else b"\xff"
     read_batch, strip_prefix, count = scan(position), itemgetter(slice(len(prefix), None)), _BATCH_KEYS_MIN
     while len(names) != limit:
         keys = read_batch(count if limit < 0 else min(count, limit - len(names)))
@@ -73,7 +73,7 @@ def _append_batches(scan: KeyScanner, prefix: bytes, position: bytes, names: lis
         names += text.split("\0")
         if is_last:
             return end
-        position = keys[-1] + _JUST_AFTER
+        position = keys[-1] + _SUCCESSOR_SUFFIX
         count = min(4 * count, _BATCH_KEYS_MAX)
     return position
 
@@ -81,21 +81,21 @@ def _append_batches(scan: KeyScanner, prefix: bytes, position: bytes, names: lis
 def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list[str]:
     """Return the sorted keys at any depth under `prefix` that follow `after`, relative to the prefix."""
     keys: list[str] = []
-    skip = len(prefix)
+    prefix_length = len(prefix)
     position = prefix + after if after.endswith(b"/") else _compute_start_position(prefix, after)
     while len(keys) != limit:
         key = seek(position)
         if key is None or not key.startswith(prefix):
             break
-        keys.append(key[skip:].decode())
-        position = key + _JUST_AFTER
+        keys.append(key[prefix_length:].decode())
+        position = key + _SUCCESSOR_SUFFIX
     return keys
 
 
 def walk_all(scan: KeyScanner, prefix: bytes, after: bytes = b"") -> list[str]:
     """Return what `walk` returns without a limit, but read the keys in batches."""
     names: list[str] = []
-    end = prefix[:-1] + _AFTER_SLASH if prefix else b"\xff"
+    end = prefix[:-1] + _BYTE_AFTER_SLASH if prefix else b"\xff"
     read_batch = scan(prefix + after if after.endswith(b"/") else _compute_start_position(prefix, after))
     strip_prefix = itemgetter(slice(len(prefix), None))
     while True:
@@ -108,7 +108,7 @@ def walk_all(scan: KeyScanner, prefix: bytes, after: bytes = b"") -> list[str]:
 
 def count(scan: KeyScanner, prefix: bytes) -> int:
     """Count the keys at any depth under `prefix`."""
-    total, read_batch, end = 0, scan(prefix), prefix[:-1] + _AFTER_SLASH
+    total, read_batch, end = 0, scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH
     while True:
         run_length = bisect_left(read_batch(_BATCH_KEYS_MAX), end)
         total += run_length
@@ -119,7 +119,7 @@ def count(scan: KeyScanner, prefix: bytes) -> int:
 def map_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[str, int]:
     """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
     indexes_by_key: dict[str, int] = {}
-    read_batch, end = scan(prefix), prefix[:-1] + _AFTER_SLASH
+    read_batch, end = scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH
     strip_prefix, first = itemgetter(slice(len(prefix), None)), itemgetter(0)
     while records := read_batch(_BATCH_KEYS_MAX):
         # Every change of a mount or quota scans its whole table, so no Python code runs for each record.
@@ -135,7 +135,7 @@ def map_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[str, int]:
 def map_raw_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:
     """Map each key at any depth under `prefix` to the index of its last change, and decode neither."""
     indexes: dict[bytes, bytes] = {}
-    read_batch, end, size = scan(prefix), prefix[:-1] + _AFTER_SLASH, INDEX.size
+    read_batch, end, size = scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH, INDEX.size
     while True:
         records = read_batch(_BATCH_KEYS_MAX)
         end_index = bisect_left(records, (end,))
@@ -161,5 +161,5 @@ def _compute_start_position(prefix: bytes, after: bytes) -> bytes:
     if not after:
         return prefix or _FIRST_DATA_KEY
     if after.endswith(b"/"):
-        return prefix + after[:-1] + _AFTER_SLASH
-    return prefix + after + _JUST_AFTER
+        return prefix + after[:-1] + _BYTE_AFTER_SLASH
+    return prefix + after + _SUCCESSOR_SUFFIX

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from strongroom_storage.cache_budget import CacheBudget
 
-# Negative entries have their own limit, so that requests for invented names cannot evict useful entries.
+# Negative entries have their own limit, so that requests for nonexistent names cannot evict useful entries.
 ABSENCES_MAX: Final = 1_024
 
 BYTES_MAX: Final = 128 << 20

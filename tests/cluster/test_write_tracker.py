@@ -8,7 +8,7 @@ from strongroom_cluster.write_tracker import RequestWrites
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive
 from strongroom_storage.write_future import WriteFuture
 
-EFFECTS = [{"index": 1}, {"pending": 1}, {"is_uncertain": True}, {"has_acted": True}]
+EFFECTS = [{"index": 1}, {"pending": 1}, {"has_unknown_outcome": True}, {"has_side_effect": True}]
 
 
 def build_failed_write(error):
@@ -19,7 +19,7 @@ def build_failed_write(error):
 
 @pytest.mark.parametrize("effect", EFFECTS)
 async def test_request_with_a_side_effect_is_not_retried_after_a_write_that_it_read_fails(effect):
-    writes = RequestWrites(basis=build_failed_write(NotActive("standby")), **effect)
+    writes = RequestWrites(last_seen_write=build_failed_write(NotActive("standby")), **effect)
     assert not writes.has_no_effect
     with pytest.raises(CommitUnknown):
         await writes.wait_for_seen_writes()
@@ -27,7 +27,7 @@ async def test_request_with_a_side_effect_is_not_retried_after_a_write_that_it_r
 
 @pytest.mark.parametrize(("error", "expected"), [(CommitUnknown, NotActive), (LogFull, LogFull)])
 async def test_request_without_a_side_effect_fails_if_a_write_that_it_read_fails(error, expected):
-    writes = RequestWrites(basis=build_failed_write(error("failed")))
+    writes = RequestWrites(last_seen_write=build_failed_write(error("failed")))
     with pytest.raises(NotActive, match="not committed"):
         writes.record_visible_writes(WriteFuture())
     with pytest.raises(expected):

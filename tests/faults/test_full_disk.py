@@ -176,7 +176,7 @@ def test_full_disk_error_states_the_required_space_and_writes_resume(tmp_path: P
             began = time.monotonic()
             response = cluster["n1"].request("POST", "full/data/probe", {"data": {}}, cluster.token)
             assert (response.status, time.monotonic() - began < 2) == (503, True)
-            match = re.search(r"(\d+) MiB must be free on n\d|with (\d+) MiB free on", response.body["errors"][0])
+            match = re.search(r"(\d+) MiB must be free on (n\d|the other nodes)", response.body["errors"][0])
             assert match, response.body
             for disk in disks:
                 disk.empty()

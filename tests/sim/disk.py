@@ -225,7 +225,7 @@ class Writer:
         machine.restore(self._data)
         assert (machine.applied_index, machine.applied_term) == (self.index, self.term)
 
-    def clear(self) -> None:
+    def delete_replaced_files(self) -> None:
         pass
 
     def close(self) -> None:

@@ -32,7 +32,7 @@ SUMS_BYTES_MAX: Final = 4 << 10
 _SEAL_VERSION: Final = b"\x01"
 _SALT_BYTES: Final = 16
 _MAC_BYTES: Final = 32
-_PURPOSE: Final = b"strongroom snapshot sums 1"
+_HKDF_INFO: Final = b"strongroom snapshot sums 1"
 _SUM_LINE: Final = re.compile(r"([0-9a-f]{64})  (\S+)")
 
 
@@ -130,11 +130,11 @@ def decode_meta(data: bytes) -> Mapping[str, Any]:
     version = meta.get("version")
     if type(version) is not int or not OLDEST_FORMAT <= version <= LATEST_FORMAT:
         raise ArchiveInvalid(
-            f"the snapshot is not one of version {OLDEST_FORMAT} to {LATEST_FORMAT}: "
+            f"the snapshot's version is not in the range {OLDEST_FORMAT} to {LATEST_FORMAT}: "
             "it was created by another program or a newer version"
         )
     if not all(_is_count(meta.get(name)) for name in ("index", "term", "size")):
-        raise ArchiveInvalid(f"{META_FILE} lacks something")
+        raise ArchiveInvalid(f"{META_FILE} lacks a valid index, term or size")
     return meta
 
 
@@ -168,7 +168,7 @@ class SumsSealer:
 
     def __repr__(self) -> str:
         """Return a placeholder that hides the key."""
-        return "<SumsSeal>"
+        return "<SumsSealer>"
 
 
 def is_authenticated_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
@@ -181,4 +181,4 @@ def is_authenticated_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
 
 def _derive_mac_key(root_key: bytes, salt: bytes) -> bytes:
     """Derive the MAC key with HKDF (RFC 5869)."""
-    return HKDF(hashes.SHA256(), _MAC_BYTES, salt, _PURPOSE).derive(root_key)
+    return HKDF(hashes.SHA256(), _MAC_BYTES, salt, _HKDF_INFO).derive(root_key)

@@ -9,9 +9,9 @@ from strongroom_cluster.archive import layout
 from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
 
-_GZIP: Final = 31
+_GZIP_WBITS: Final = 31
 # The output limit of one decompression step, since input can expand a thousandfold.
-_INFLATED_BYTES: Final = 256 << 10
+_DECOMPRESS_BYTES_MAX: Final = 256 << 10
 
 # Called with the state's bytes in order.
 StateConsumer = Callable[[bytes], None]
@@ -22,7 +22,7 @@ class ArchiveReader:
 
     def __init__(self, consume_state: StateConsumer, state_bytes_max: int) -> None:
         self._consume_state = consume_state
-        self._inflate = zlib.decompressobj(_GZIP)
+        self._inflate = zlib.decompressobj(_GZIP_WBITS)
         self._tar = TarReader(
             {
                 layout.META_FILE: layout.META_BYTES_MAX,
@@ -43,17 +43,17 @@ class ArchiveReader:
         """Process the next chunk. Raises ArchiveInvalid, or whatever `consume_state` raises."""
         if self._inflate.eof and data:
             raise ArchiveInvalid("unexpected data after the end of the snapshot")
-        is_filled = True  # the decompressor may hold more output than one step returns
-        while data or is_filled:
+        has_pending_output = True  # the decompressor may hold more output than one step returns
+        while data or has_pending_output:
             try:
-                decompressed = self._inflate.decompress(data, _INFLATED_BYTES)
+                decompressed = self._inflate.decompress(data, _DECOMPRESS_BYTES_MAX)
             except zlib.error as error:
                 raise ArchiveInvalid("the file is corrupt or not a snapshot: it cannot be decompressed") from error
             data = self._inflate.unconsumed_tail
             if self._inflate.unused_data:
                 raise ArchiveInvalid("unexpected data after the end of the snapshot")
             self._process_decompressed(decompressed)
-            is_filled = len(decompressed) == _INFLATED_BYTES
+            has_pending_output = len(decompressed) == _DECOMPRESS_BYTES_MAX
 
     def _process_decompressed(self, decompressed: bytes) -> None:
         for name, chunk in self._tar.feed(decompressed):

@@ -88,7 +88,7 @@ def unpack_archive(
 
     def require_running(_read_bytes: int) -> None:
         if is_stopping():
-            raise StagingRejected("the node stops")
+            raise StagingRejected("the node is stopping")
 
     limit = max(draft.free_bytes() - SPARE_BYTES, 0)
     with file.open("rb") as stream:
@@ -108,8 +108,8 @@ def unpack_archive(
 
 
 # The generation counters allowed in an archive, and their maximum, which leaves room for every restore to raise them.
-_COUNTERS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLASSES.values())
-_COUNT_MAX: Final = 1 << 62
+_GENERATION_KEYS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLASSES.values())
+_GENERATION_MAX: Final = 1 << 62
 
 
 def read_archive_records(
@@ -148,10 +148,10 @@ def read_archive_records(
 def _validate_records(records: list[tuple[bytes, bytes]], snapshot_index: int) -> None:
     for key, record in records:
         if key.startswith(RESERVED):
-            if key not in _COUNTERS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _COUNT_MAX:
+            if key not in _GENERATION_KEYS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _GENERATION_MAX:
                 raise ArchiveInvalid("the snapshot has unsupported records: it was created by a newer version")
         elif len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
-            raise ArchiveInvalid("the snapshot holds a record that no store would")
+            raise ArchiveInvalid("the snapshot holds a record with an invalid key or value size")
         elif INDEX.unpack_from(record)[0] > snapshot_index:
             raise ArchiveInvalid("the snapshot holds a record that is newer than the snapshot")
 
@@ -183,10 +183,10 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
 
 def _add_overrides(draft: StageDraft, keyring: Keyring, context: RestoreContext) -> None:
     """Add the overriding records to the draft, encrypted with the archive's active key."""
-    active = keyring.active
-    cipher = AEAD(active.key.reveal(), active.encryptions)
-    start = INDEX.pack(context.index) + bytes([FLAGS_BARRIER])
+    active_key = keyring.active
+    cipher = AEAD(active_key.key.reveal(), active_key.encryptions)
+    record_header = INDEX.pack(context.index) + bytes([FLAGS_BARRIER])
     draft.put(
-        (path.encode(), start + seal_frame(cipher, active.term, path.encode(), value))
+        (path.encode(), record_header + seal_frame(cipher, active_key.term, path.encode(), value))
         for path, value in context.overrides.items()
     )

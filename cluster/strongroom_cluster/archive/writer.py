@@ -14,7 +14,7 @@ from strongroom_storage.entry import RESERVED
 
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
 # 100-byte records 50 % at 100 MB/s. States with larger records are therefore stored uncompressed.
-_MEAN_BYTES_COMPRESSED: Final = 400
+_COMPRESSED_MEAN_RECORD_BYTES_MAX: Final = 400
 _RAW_DEFLATE_WBITS: Final = -15
 _GZIP_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
 _GZIP_TRAILER: Final = Struct("<II")
@@ -41,13 +41,13 @@ class ArchiveWriter:
         position: tuple[int, int],
         members: Members,
         origin: ArchiveOrigin,
-        seal: SumsSealer,
+        sealer: SumsSealer,
     ) -> None:
         self._read_view = read_view
         self._position = position
         self._members = members
         self._origin = origin
-        self._seal = seal
+        self._sealer = sealer
         self._counts: dict[str, RecordCount] = {}
         self._size_counter = StreamSizeCounter()
         self.state_bytes = 0
@@ -61,9 +61,9 @@ class ArchiveWriter:
         compressor = zlib.compressobj(self._choose_compression_level(), zlib.DEFLATED, _RAW_DEFLATE_WBITS)
         compressed = bytearray()
         crc = size = 0
-        for part in self._iter_tar_chunks():
-            crc, size = zlib.crc32(part, crc), size + len(part)
-            compressed += compressor.compress(part)
+        for chunk in self._iter_tar_chunks():
+            crc, size = zlib.crc32(chunk, crc), size + len(chunk)
+            compressed += compressor.compress(chunk)
             if len(compressed) >= _CHUNK_BYTES:
                 yield bytes(compressed)
                 compressed.clear()
@@ -71,7 +71,11 @@ class ArchiveWriter:
 
     def _choose_compression_level(self) -> int:
         records = sum(count.records for count in self._counts.values())
-        return zlib.Z_BEST_SPEED if self.state_bytes < records * _MEAN_BYTES_COMPRESSED else zlib.Z_NO_COMPRESSION
+        return (
+            zlib.Z_BEST_SPEED
+            if self.state_bytes < records * _COMPRESSED_MEAN_RECORD_BYTES_MAX
+            else zlib.Z_NO_COMPRESSION
+        )
 
     def _measure_state(self) -> Iterator[None]:
         """Count all records and their sizes, yielding periodically."""
@@ -111,15 +115,15 @@ class ArchiveWriter:
         yield from self._encode_file(layout.META_FILE, meta)
         digest = hashlib.sha256()
         yield tar.build_header(layout.STATE_FILE, self.state_bytes, origin.created_seconds)
-        for part in stream_snapshot(self._iter_records(), *self._position):
-            digest.update(part)
-            yield part
+        for chunk in stream_snapshot(self._iter_records(), *self._position):
+            digest.update(chunk)
+            yield chunk
         yield tar.build_padding(self.state_bytes)
         sums = layout.encode_sums(
             {layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: digest.hexdigest()}
         )
         yield from self._encode_file(layout.SUMS_FILE, sums)
-        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._seal.seal(sums))
+        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._sealer.seal(sums))
         yield tar.END_MARKER
 
     def _encode_file(self, name: str, content: bytes) -> Iterator[bytes]:

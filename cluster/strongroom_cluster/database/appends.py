@@ -16,15 +16,15 @@ RENEW_INTERVAL_SECONDS: Final = 1.0
 """The leader renews its lease after this long without an append: a third of the lease duration."""
 
 APPEND_ATTEMPTS_MAX: Final = 3
-"""A statement that a proxy or a slow network never lets through must not block all later writes."""
+"""Limits retries, so that a statement that always times out or is dropped by a proxy cannot block later writes."""
 
-_APPLIED_SECONDS_MAX: Final = 5.0
+_APPLY_TIMEOUT_SECONDS: Final = 5.0
 
 
 class _Proposal(NamedTuple):
     entry: bytes
     future: asyncio.Future[int]
-    state: StoredSnapshot | None = None  # a snapshot that replaces the entire state
+    snapshot: StoredSnapshot | None = None  # a snapshot that replaces the entire state
 
 
 class AppendQueue:
@@ -113,13 +113,13 @@ class AppendQueue:
     async def _append_batch(self) -> None:
         batch = self._in_flight = self._dequeue_batch()
         started_at = self._renewed_at = time.monotonic()
-        first = self._copy.machine.applied_index + 1
-        if batch[0].state is not None:
-            await self._restore_snapshot(batch[0], batch[0].state, first)
+        first_index = self._copy.machine.applied_index + 1
+        if batch[0].snapshot is not None:
+            await self._restore_snapshot(batch[0], batch[0].snapshot, first_index)
             self._in_flight = []
             return
         try:
-            term = await self._append_with_retries(first, [proposal.entry for proposal in batch])
+            term = await self._append_with_retries(first_index, [proposal.entry for proposal in batch])
         except DatabaseRejected as error:
             queued, self._queued = self._queued, []  # they may depend on the rejected ones
             _fail_proposals(batch + queued, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
@@ -127,19 +127,19 @@ class AppendQueue:
             _fail_proposals(batch, error)
         else:
             if term:
-                await self._acknowledge_batch(batch, first, term)
+                await self._acknowledge_batch(batch, first_index, term)
                 self.seconds.observe(time.monotonic() - started_at)
             else:
                 _fail_proposals(batch, ProposalRejected("another node has become active"))
         self._in_flight = []
 
-    async def _append_with_retries(self, first: int, entries: list[bytes]) -> int:
+    async def _append_with_retries(self, first_index: int, entries: list[bytes]) -> int:
         """Append entries, and retry if they certainly did not commit. Return their term, or 0 if leadership is lost.
 
         Raises DatabaseRejected or ProposalTimedOut.
         """
         for _ in range(APPEND_ATTEMPTS_MAX):
-            term = await self._leader_lease.append(first, entries)
+            term = await self._leader_lease.append(first_index, entries)
             if term or not self._leader_lease.term:
                 return term
         raise DatabaseRejected(
@@ -170,35 +170,37 @@ class AppendQueue:
         # The waiting proposals are based on the replaced state.
         queued, self._queued = self._queued, []
         _fail_proposals(queued, ProposalRejected("a snapshot was restored meanwhile"))
-        if await self._wait_until_applied(index, _APPLIED_SECONDS_MAX):
+        if await self._wait_until_applied(index, _APPLY_TIMEOUT_SECONDS):
             proposal.future.set_result(index)
         else:
-            _fail_proposals([proposal], ProposalTimedOut("the snapshot is restored, and not in place on this node yet"))
+            _fail_proposals(
+                [proposal], ProposalTimedOut("the snapshot was restored, but this node has not loaded it yet")
+            )
 
     def _dequeue_batch(self) -> list[_Proposal]:
         """Dequeue the proposals that fit in one append, and at least one. A snapshot is always dequeued alone."""
         count, size = 0, 0
         for proposal in self._queued:
             size += len(proposal.entry)
-            if count and (size > self._leader_lease.batch_bytes_max or proposal.state is not None):
+            if count and (size > self._leader_lease.batch_bytes_max or proposal.snapshot is not None):
                 break
             count += 1
-            if proposal.state is not None:
+            if proposal.snapshot is not None:
                 break
         batch, self._queued = self._queued[:count], self._queued[count:]
         return batch
 
-    async def _acknowledge_batch(self, batch: list[_Proposal], first: int, term: int) -> None:
+    async def _acknowledge_batch(self, batch: list[_Proposal], first_index: int, term: int) -> None:
         """Apply and acknowledge committed entries. If leadership was lost, wait for the follower to apply them."""
         if self._leader_lease.term:
-            for index, proposal in enumerate(batch, first):
+            for index, proposal in enumerate(batch, first_index):
                 self._copy.apply(index, term, proposal.entry)
             self._on_applied()
-        elif not await self._wait_until_applied(first + len(batch) - 1, _APPLIED_SECONDS_MAX):
+        elif not await self._wait_until_applied(first_index + len(batch) - 1, _APPLY_TIMEOUT_SECONDS):
             _fail_proposals(
-                batch, ProposalTimedOut("the command has happened, and this node could not apply it in time")
+                batch, ProposalTimedOut("the command was committed, but this node could not apply it in time")
             )
-        for index, proposal in enumerate(batch, first):
+        for index, proposal in enumerate(batch, first_index):
             if not proposal.future.done():
                 proposal.future.set_result(index)
 

@@ -21,7 +21,7 @@ TRAILING_ENTRIES: Final = 10_000
 """Entries retained after compaction, up to `LOG_BYTES_MIN`, for nodes that were briefly unreachable."""
 
 _POLL_INTERVAL_SECONDS: Final = 5.0
-_RETRY_SECONDS: Final = 60.0  # long, because each failed attempt writes parts in vain
+_RETRY_SECONDS: Final = 60.0  # long, because each failed attempt uploads snapshot parts that are then discarded
 
 
 def is_snapshot_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
@@ -42,7 +42,7 @@ class LogCompactor:
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
         self.get_keep_bytes: Callable[[], int] = int
-        """Returns how much of the log must stay for `LogHistory`."""
+        """Returns how many bytes of the log must be retained for `LogHistory`."""
         self._database = database
         self._copy = copy
         self._snapshots = snapshots
@@ -88,19 +88,19 @@ class LogCompactor:
             self._session = await self._database.open()
         session = self._session
         if self._snapshot_applied_bytes is None:
-            latest_snapshot, applied = await session.find_latest_snapshot(), self._copy.applied_bytes
+            latest_snapshot, applied_bytes = await session.find_latest_snapshot(), self._copy.applied_bytes
             size = await session.measure_log(0 if latest_snapshot is None else latest_snapshot.log_index)
-            self._snapshot_applied_bytes = applied - size
+            self._snapshot_applied_bytes = applied_bytes - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return
-        position, applied = self._copy.position, self._copy.applied_bytes
+        position, applied_bytes = self._copy.position, self._copy.applied_bytes
         read_view = self._copy.backend.open_read_view()
         try:
             snapshot = await self._snapshots.upload(session, read_view.items(), position.index, position.term)
         finally:
             read_view.close()
         await self._snapshots.commit(session, snapshot)
-        self._snapshot_applied_bytes = applied
+        self._snapshot_applied_bytes = applied_bytes
         keep_bytes = self.get_keep_bytes()
         entries = position.index if keep_bytes else self._trailing_entries
         await self._snapshots.delete_obsolete(session, position.index, entries, max(keep_bytes, self._log_bytes_min))

@@ -44,19 +44,19 @@ class DatabaseConnector:
         """The latest format that all nodes can read, as last seen. It never decreases."""
         self.history = ""
         self.unmuted = asyncio.Event()
-        """Cleared during a silence drill: leader and follower wait for it before each query."""
+        """Cleared during a drill that silences this node. The leader and the follower wait for it before each query."""
         self.unmuted.set()
         self._dialect = dialect
         self._get_position = get_position
         self._directory = directory
         self._node_id = node_id
-        self._first = 0  # the server that responded last is tried first
-        self.knows_position = True
+        self._preferred_server = 0  # the server that responded last is tried first
+        self.is_position_verified = True
         """Whether the database still had the local copy's last entry when the latest session was opened."""
         self._logged_risks: set[str] = set()
 
     async def open(self) -> DatabaseSession:
-        """Open a session that has shown that it can commit.
+        """Open a session, and verify that it can commit and that the log continues the local copy.
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
@@ -66,7 +66,7 @@ class DatabaseConnector:
         """Open a session with the first server that accepts writes and passes `check`."""
         count = self._dialect.server_count
         failures: list[ClusterError] = []
-        start = self._first
+        start = self._preferred_server
         for number in range(count):
             server_index = (start + number) % count
             try:
@@ -80,11 +80,15 @@ class DatabaseConnector:
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 failures.append(error)
             else:
-                self._first = server_index
+                self._preferred_server = server_index
                 return session
-        self._first = (start + 1) % count
-        kinds = (kind for kind in (DatabaseUnsupported, DatabaseRejected) if all(isinstance(e, kind) for e in failures))
-        raise next(kinds, DatabaseUnreachable)("; ".join(str(error) for error in failures)) from failures[-1]
+        self._preferred_server = (start + 1) % count
+        error_types = (
+            error_type
+            for error_type in (DatabaseUnsupported, DatabaseRejected)
+            if all(isinstance(e, error_type) for e in failures)
+        )
+        raise next(error_types, DatabaseUnreachable)("; ".join(str(error) for error in failures)) from failures[-1]
 
     async def _connect_with_retries(self, retries_max: int) -> DatabaseSession:
         """Wait for a database that may still be starting, or creating the role; 0 retries mean no limit."""
@@ -131,7 +135,7 @@ class DatabaseConnector:
         """Record the format that a query returned. Raises LocalCopyDiverged if this program cannot read it."""
         if number > LATEST_FORMAT:
             raise LocalCopyDiverged(
-                f"the database has format {number}; this program knows {LATEST_FORMAT}: use a newer one"
+                f"the database has format {number}; this program supports {LATEST_FORMAT}: use a newer version"
             )
         self.format = max(self.format, number)
 
@@ -146,10 +150,10 @@ class DatabaseConnector:
         try:
             while (host := await session.claim_node_id()) is not None:
                 if loop.time() >= deadline:
-                    where = host or "another address"
+                    other_host = host or "another address"
                     raise DatabaseRejected(
-                        f'node_id "{self._node_id}" is taken: a node at {where} runs with it, and this one is'
-                        f" {address}. Give each its own, or stop the other one"
+                        f'node_id "{self._node_id}" is in use by a node at {other_host}, and this node is'
+                        f" {address}. Set a unique node_id on each node, or stop the other node"
                     )
                 await asyncio.sleep(RETRY_SECONDS)
         finally:
@@ -163,7 +167,7 @@ class DatabaseConnector:
         if reason := describe_divergence(copy_position, extent, str(self._directory)):
             raise LocalCopyDiverged(reason)
         self.history = extent.history
-        self.knows_position = not copy_position.index or extent.term is not None
+        self.is_position_verified = not copy_position.index or extent.term is not None
         for risk in session.risks:
             if risk not in self._logged_risks:
                 self._logged_risks.add(risk)

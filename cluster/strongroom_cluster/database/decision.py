@@ -11,7 +11,7 @@ LEASE_SECONDS: Final = 3.0
 RECONNECT_GRACE_SECONDS: Final = 0.1
 
 NOTICE_TTL_SECONDS: Final = 0.5
-"""How long a leader's stall notice extends its lease: ten notices, and time to renew the lease after the stall."""
+"""How long a stall notice extends the leader's lease: ten notice intervals, enough to renew it after the stall."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class LeaderRow:
     silence_seconds: float  # since the last renewal, by the database's clock; negative if that was set back
     is_connected: bool  # the holder's session exists
     last_index: int
-    format: int = OLDEST_FORMAT  # the latest that all nodes read
+    format: int = OLDEST_FORMAT  # the latest format that all nodes can read
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,13 +82,13 @@ def describe_divergence(position: CopyPosition, extent: LogExtent, directory: st
         reason = (
             f"this node has applied entry {position.index}, and the database ends at"
             f" {extent.last_index}: it was restored"
-            " from a backup, or lost what it had acknowledged when another server took over"
+            " from a backup, or lost acknowledged entries in a database failover"
         )
     elif position.index and extent.term not in {None, position.term}:
         reason = (
-            f"entry {position.index} is another one in the database, which ends at {extent.last_index}, than in this"
-            " node's copy: the database was restored from a backup, or lost entries when another server took over"
+            f"entry {position.index} in the database, which ends at {extent.last_index}, differs from that in this"
+            " node's copy: the database was restored from a backup, or lost entries in a database failover"
         )
     else:
         return ""
-    return f"{reason}. If the database is right, stop the node, empty {directory} and start it again"
+    return f"{reason}. If the database is correct, stop the node, empty {directory} and start it again"

@@ -21,7 +21,7 @@ POLL_INTERVAL_SECONDS: Final = 0.1
 class DatabaseFollower:
     """Follows the log.
 
-    One task owns it, but any task may call `request_read_index`. It calls `applied` after applying entries.
+    One task owns it, but any task may call `request_read_index`. It calls `on_applied` after applying entries.
     """
 
     def __init__(
@@ -73,30 +73,30 @@ class DatabaseFollower:
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
-        end = 0
+        target_index = 0
         while True:
             session = await self._open()
             leader_row, entries = await session.fetch_entries(self._copy.machine.applied_index)
             self._database.record_format(leader_row.format)
-            end = end or leader_row.last_index
-            before = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
+            target_index = target_index or leader_row.last_index
+            previous_index = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
             for entry in entries if self._is_log_continuous else ():
                 if entry.log_index != self._copy.machine.applied_index + 1:
                     break
                 self._copy.apply(*entry)
-            if self._copy.machine.applied_index == before < end:
+            if self._copy.machine.applied_index == previous_index < target_index:
                 await self._load(session)  # the next entry was compacted, or continuity cannot be verified
                 self._is_log_continuous = True
-            if self._copy.machine.applied_index > before:
+            if self._copy.machine.applied_index > previous_index:
                 self._on_applied()
-            if self._copy.machine.applied_index >= end:  # the leader may outpace this node forever
+            if self._copy.machine.applied_index >= target_index:  # the leader may outpace this node forever
                 return leader_row
 
     async def _open(self) -> DatabaseSession:
         await self._database.unmuted.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
-            self._is_log_continuous = self._database.knows_position
+            self._is_log_continuous = self._database.is_position_verified
             self._copy.record_history(self._database.history)
         return self._session
 

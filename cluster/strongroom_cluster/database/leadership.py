@@ -34,7 +34,7 @@ class LeaderLease:
 
     def __init__(self, database: DatabaseConnector, node_id: str, address: str) -> None:
         self.term = 0  # 0 if this node is not the leader
-        self.since = 0  # the first term of this node's uninterrupted leadership
+        self.first_term = 0  # the first term of this node's uninterrupted leadership
         self._database = database
         self._node_id = node_id
         self._address = address
@@ -53,11 +53,11 @@ class LeaderLease:
     async def acquire(self, leader_row: LeaderRow) -> bool:
         """Start a term unless the leader row has changed. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._open()
-        self.term = self.since = await session.take_leadership(leader_row.term, self._address)
+        self.term = self.first_term = await session.take_leadership(leader_row.term, self._address)
         return bool(self.term)
 
-    async def append(self, first: int, entries: Sequence[bytes]) -> int:
-        """Append entries from index `first` on. Return the term in which they committed, or 0 if they never will.
+    async def append(self, first_index: int, entries: Sequence[bytes]) -> int:
+        """Append entries from index `first_index` on. Return the term in which they committed, or 0 if they never will.
 
         Raises DatabaseRejected if the database rejected them, or ProposalTimedOut if it stays unreachable. Leadership
         may be lost during the call.
@@ -70,12 +70,12 @@ class LeaderLease:
         if not term:
             return 0
         try:
-            is_committed = await session.append(term, first, entries)
+            is_committed = await session.append(term, first_index, entries)
         except DatabaseUnreachable as error:
             _log.warning(
-                "append got no response from the database; resolving its outcome", index=first, reason=str(error)
+                "append got no response from the database; resolving its outcome", index=first_index, reason=str(error)
             )
-            return await self._resolve_append(first, term)
+            return await self._resolve_append(first_index, term)
         if not is_committed:
             self._lose_leadership("another node has taken over")
             return 0
@@ -109,7 +109,7 @@ class LeaderLease:
 
     async def release(self) -> None:
         """Step down, so that another node can take over immediately."""
-        term, self.term, self.since = self.term, 0, 0
+        term, self.term, self.first_term = self.term, 0, 0
         session, self._session = self._session, None
         if session is None:
             return
@@ -166,5 +166,5 @@ class LeaderLease:
 
     def _lose_leadership(self, reason: str) -> None:
         if self.term:
-            self.term = self.since = 0
+            self.term = self.first_term = 0
             _log.warning("leadership lost", node=self._node_id, reason=reason)

@@ -67,12 +67,12 @@ class LocalCopy:
         elif kind == NOOP_ENTRY:
             self.machine.apply_noop(index, term)
         else:
-            raise CommandInvalid(f"entry {index} is of kind {kind.hex()}, which this program does not know")
+            raise CommandInvalid(f"entry {index} is of kind {kind.hex()}, which this program does not support")
 
     def replace(self, file: Path, *, is_restored: bool) -> None:
         """Replace the entire copy with a synced store file."""
-        retired = self.backend.replace_with(file)
-        retired.unlink(missing_ok=True)
+        old_file = self.backend.replace_with(file)
+        old_file.unlink(missing_ok=True)
         self.machine.reload()
         self.era += 1
         self.is_restored = is_restored

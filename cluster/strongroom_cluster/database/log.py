@@ -37,7 +37,7 @@ STEP_DOWN_WAIT_SECONDS: Final = 2.0
 DISK_FULL_RETRY_SECONDS: Final = 1.0
 """The retry delay after the local copy ran out of disk space."""
 
-_APPLIED_SECONDS_MAX: Final = 1.0
+_APPLY_TIMEOUT_SECONDS: Final = 1.0
 _OUTAGE_REASONS_MAX: Final = 16  # warnings per outage, in case each error message differs
 _Readers = list["asyncio.Future[int | None]"]
 
@@ -73,9 +73,9 @@ class DatabaseLog(NotifyingLog):
         self.traceable_term = 0
         """The last seen term of another node's leadership; 0 if no leader is known."""
         self.addresses: Mapping[str, str] = {}
-        """The members and their addresses, as last set by the layer that can decrypt the store."""
+        """The members and their addresses. The node layer sets them, because only it can decrypt the store."""
         self.peer_addresses: Collection[str] = ()
-        """The addresses of all nodes that could take over, as last set by that layer. They get stall notices."""
+        """The addresses of all nodes that could take over, which get stall notices. The node layer sets them."""
         self._campaign_conditions: list[Callable[[], bool]] = []
         self.reads_rejected = 0
         """The number of reads rejected because the database did not respond."""
@@ -88,7 +88,7 @@ class DatabaseLog(NotifyingLog):
         self._follower = DatabaseFollower(database, copy, self._on_applied, load)
         self._appends = AppendQueue(leader_lease, copy, self._on_applied, self.wait_until_applied, partial(load, None))
         self._may_lead = False
-        self._yields_until = 0.0
+        self._no_campaign_until = 0.0
         self._missing_leader = (0, 0.0)  # the term whose session is missing, and since when
         self._notice = StallNotice()
         self._holder = ""  # of the leader row, even if its lease has expired
@@ -102,12 +102,12 @@ class DatabaseLog(NotifyingLog):
     @property
     def is_active(self) -> bool:
         """Return whether this node is the leader and has applied all entries of earlier terms."""
-        return self.state is LeadershipState.ACTIVE and self._leader_lease.since > 0
+        return self.state is LeadershipState.ACTIVE and self._leader_lease.first_term > 0
 
     @property
     def active_term(self) -> int:
         """Return the first term of this node's uninterrupted leadership, or 0 if it is not active."""
-        return self._leader_lease.since if self.is_active else 0
+        return self._leader_lease.first_term if self.is_active else 0
 
     @property
     def members(self) -> Members:
@@ -239,10 +239,10 @@ class DatabaseLog(NotifyingLog):
         if self._leader_task is None:
             return self.leader is not None
         loop = asyncio.get_running_loop()
-        self._yields_until = loop.time() + STEP_DOWN_WAIT_SECONDS
+        self._no_campaign_until = loop.time() + STEP_DOWN_WAIT_SECONDS
         await self._step_down()
-        while self.leader in {None, self._node_id} and loop.time() < self._yields_until:
-            await self.wait_for_change(self._yields_until - loop.time())
+        while self.leader in {None, self._node_id} and loop.time() < self._no_campaign_until:
+            await self.wait_for_change(self._no_campaign_until - loop.time())
         return self.leader not in {None, self._node_id}
 
     async def close(self) -> None:
@@ -265,7 +265,7 @@ class DatabaseLog(NotifyingLog):
     async def _run(self) -> None:
         while not self._is_closing:
             readers = await self._follower.wait()
-            if self._leader_lease.since and not readers:
+            if self._leader_lease.first_term and not readers:
                 continue  # the leader has nothing to fetch
             try:
                 await self._run_iteration(readers)
@@ -284,7 +284,7 @@ class DatabaseLog(NotifyingLog):
                 self.is_blocked_by_full_disk = True
                 resolve_readers(readers, None)
                 await asyncio.sleep(DISK_FULL_RETRY_SECONDS)
-            except Exception as error:  # noqa: BLE001  -- whatever it was, this copy is not to be trusted any more
+            except Exception as error:  # noqa: BLE001  -- after any error, the local copy cannot be trusted
                 resolve_readers(readers, None)
                 self._fail_log(error)
                 return
@@ -301,7 +301,7 @@ class DatabaseLog(NotifyingLog):
 
     async def _run_iteration(self, readers: _Readers) -> None:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
-        if self._leader_lease.since:
+        if self._leader_lease.first_term:
             resolve_readers(readers, await self._verify_leadership())
             return
         leader_row = None if readers else await self._follower.read_leader_row(verify_primary=False)
@@ -324,16 +324,20 @@ class DatabaseLog(NotifyingLog):
         is_ready = (
             self._may_lead and self._leader_task is None and all(condition() for condition in self._campaign_conditions)
         )
-        return is_ready and asyncio.get_running_loop().time() >= self._yields_until
+        return is_ready and asyncio.get_running_loop().time() >= self._no_campaign_until
 
     async def _verify_leadership(self) -> int | None:
         """Return the applied index if this node still leads and has applied everything that others can see."""
-        since = self._leader_lease.since
+        first_term = self._leader_lease.first_term
         leader_row = await self._follower.read_leader_row(verify_primary=True)
-        if not since or self._leader_lease.since != since or not since <= leader_row.term <= self._leader_lease.term:
+        if (
+            not first_term
+            or self._leader_lease.first_term != first_term
+            or not first_term <= leader_row.term <= self._leader_lease.term
+        ):
             return None
-        is_applied = await self.wait_until_applied(leader_row.last_index, _APPLIED_SECONDS_MAX)
-        return self.applied_index if is_applied and self._leader_lease.since == since else None
+        is_applied = await self.wait_until_applied(leader_row.last_index, _APPLY_TIMEOUT_SECONDS)
+        return self.applied_index if is_applied and self._leader_lease.first_term == first_term else None
 
     async def _take_leadership(self, observed_row: LeaderRow) -> None:
         """Start a term, unless another node wins the race."""
@@ -349,15 +353,15 @@ class DatabaseLog(NotifyingLog):
             if not term:
                 return
             self._copy.apply(index, term, NOOP_ENTRY)
-            if self._leader_lease.since:
-                self._leader_lease.since = (
+            if self._leader_lease.first_term:
+                self._leader_lease.first_term = (
                     term  # the first entry's term, as others see it; a reconnect may have raised it
                 )
             self._on_applied()
             if not self._may_lead:
                 return
             self._appends.clear_stop()
-            self._leader_task = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database lead")
+            self._leader_task = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database leader")
         finally:
             if self._leader_task is None:
                 await self._leader_lease.release()
@@ -367,7 +371,7 @@ class DatabaseLog(NotifyingLog):
 
     async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
-        compaction_task = asyncio.get_running_loop().create_task(self._compactor.run(), name="database cleaning")
+        compaction_task = asyncio.get_running_loop().create_task(self._compactor.run(), name="database compaction")
         try:
             await self._appends.run()
         except StoreFull as error:

@@ -138,7 +138,7 @@ class DatabaseSession(Protocol):
         """Commit all entries from index `first` on, or none, and keep the lease fresh. Return False if fenced."""
 
     async def find_entry(self, index: int) -> EntryStatus:
-        """Return what the database has at an index."""
+        """Return the term of the entry at an index, and whether a snapshot covers that index."""
 
     # Snapshots and compaction
 
@@ -170,7 +170,7 @@ class DatabaseSession(Protocol):
         """Delete all snapshots except the latest, but not their parts. The fence is optional."""
 
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
-        """Delete one batch of parts whose snapshot is neither committed nor `active_uploads`. Return False if done."""
+        """Delete one batch of parts of uncommitted snapshots that are not in `active_uploads`. Return False if done."""
 
 
 class DatabaseDialect(Protocol):
@@ -188,4 +188,4 @@ class DatabaseDialect(Protocol):
         """Open a session with one of the candidate servers, which must accept writes."""
 
     async def close(self) -> None:
-        """Release what the dialect holds besides its sessions. Idempotent."""
+        """Release the dialect's resources other than its sessions. Idempotent."""

@@ -63,7 +63,7 @@ class DatabaseRestorer:
             store.close()
         try:
             if self._is_aborted:
-                raise StagingRejected("the node stops")
+                raise StagingRejected("the node is stopping")
             return await self._log.restore(snapshot)
         finally:
             self._snapshots.end_upload(snapshot)

@@ -23,7 +23,7 @@ T = TypeVar("T")
 _log = structlog.get_logger("strongroom.database")
 
 PART_BYTES: Final = 1 << 20
-_APPLIED: Final = Struct(">QQ")
+_APPLIED_POSITION: Final = Struct(">QQ")
 
 
 class DatabaseSnapshots:
@@ -67,7 +67,7 @@ class DatabaseSnapshots:
         """
         try:
             if not await session.commit_snapshot(self._get_term(), snapshot):
-                raise DatabaseRejected("another node leads, or parts of the state are gone")
+                raise DatabaseRejected("another node is the leader, or parts of the snapshot are missing")
         finally:
             self.end_upload(snapshot)
         _log.info("snapshot written to the database", index=snapshot.log_index, bytes_max=snapshot.parts * PART_BYTES)
@@ -96,10 +96,10 @@ class DatabaseSnapshots:
             snapshot = await session.find_latest_snapshot()
             if snapshot is not None and snapshot == failed_snapshot:
                 raise LocalCopyDiverged(
-                    f"the database lacks parts of the state of entry {snapshot.log_index}: restore a backup"
+                    f"the database lacks parts of the snapshot at index {snapshot.log_index}: restore a backup"
                 )
             if snapshot is None or snapshot.log_index <= after_index:
-                raise LocalCopyDiverged(f"the database lacks entry {after_index + 1}, and has no state of a later one")
+                raise LocalCopyDiverged(f"the database lacks entry {after_index + 1}, and has no later snapshot")
             if await self._fetch(session, snapshot, directory):
                 _log.info("snapshot loaded from the database", index=snapshot.log_index)
                 return directory / DATA_FILE
@@ -115,8 +115,8 @@ class DatabaseSnapshots:
                     return False
                 await self._run(_append_records, parser, temporary_store, data)
             if not parser.is_complete:
-                raise SnapshotInvalid(f"the state of entry {snapshot.log_index} in the database is truncated")
-            applied = _APPLIED.pack(snapshot.log_index, snapshot.term)
+                raise SnapshotInvalid(f"the snapshot at index {snapshot.log_index} in the database is truncated")
+            applied = _APPLIED_POSITION.pack(snapshot.log_index, snapshot.term)
             temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
             await self._run(temporary_store.sync)
         finally:

@@ -202,7 +202,7 @@ def open_database_store(
     `on_failure` is called once if the node must stop. `handle_forwarded` handles forwarded requests. Raises
     StoreLocked or StoreCorrupt.
     """
-    directory = StoreDirectory(path / settings.dialect.name)  # which leaves another storage's files untouched
+    directory = StoreDirectory(path / settings.dialect.name)  # separate from another storage's files
     try:
         backend = open_backend(directory)
     except BaseException:

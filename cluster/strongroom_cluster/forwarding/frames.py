@@ -117,7 +117,7 @@ def encode(frame: Frame, peer_format: int = formats.LATEST_FORMAT) -> bytes:
         else formats.encode_for_oldest_format(frame, _FIRST_RELEASE_FIELD_COUNTS)
     )
     if body is None:
-        raise FrameTypeUnknown("the other node is of an older version and does not know this kind of frame")
+        raise FrameTypeUnknown("the other node has an older version that does not support this frame type")
     return len(body).to_bytes(LENGTH_BYTES, "big") + body
 
 
@@ -145,5 +145,5 @@ def decode(body: bytes | memoryview) -> Frame:
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         if formats.is_from_newer_version(body, _CODES):
             raise FrameTypeUnknown("a frame is of an unknown kind") from error
-        raise ForwardFrameInvalid("a frame is not msgpack of a known shape, or larger than allowed") from error
+        raise ForwardFrameInvalid("a frame is malformed, or has a field that is too large") from error
     return frame

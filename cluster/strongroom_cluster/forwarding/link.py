@@ -103,8 +103,8 @@ class ForwardLink(asyncio.Protocol):
         """Identify the peer after the mutual TLS handshake, and configure the socket."""
         self._transport = cast("asyncio.Transport", transport)
         self.remote_address = str(transport.get_extra_info("peername"))
-        handle = transport.get_extra_info("socket")
-        is_local = handle is not None and handle.family == socket.AF_UNIX
+        transport_socket = transport.get_extra_info("socket")
+        is_local = transport_socket is not None and transport_socket.family == socket.AF_UNIX
         try:
             if is_local:
                 self.peer = LOCAL_PEER
@@ -113,10 +113,10 @@ class ForwardLink(asyncio.Protocol):
         except CertificateInvalid as error:
             self._reject_peer(str(error))
             return
-        if handle is not None and not is_local:
-            handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
-            handle.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        if transport_socket is not None and not is_local:
+            transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
+            transport_socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._transport.set_write_buffer_limits(high=UNSENT_BYTES_MAX)
         self.on_open()
 
@@ -169,7 +169,7 @@ class ForwardLink(asyncio.Protocol):
         else:
             transport.resume_reading()
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- however it ended
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- the cause does not matter
         """Mark the link as closed and notify the subclass."""
         self._transport = None
         self._is_closed = True

@@ -107,7 +107,7 @@ class ForwardReceiver:
         if self.is_closing or not self.is_member(link.peer) or len(peer_links) >= LINKS_PER_PEER_MAX:
             if not self.is_closing:
                 self.rejection_log.report_rejection(
-                    "no member of this cluster, or too many connections of it", link.peer
+                    "not a member of this cluster, or too many connections from this peer", link.peer
                 )
             link.abort()
             return
@@ -192,13 +192,13 @@ class _ReceiverLink(ForwardLink):
 
     def _start_request(self, request_frame: RequestFrame) -> None:
         if request_frame.number <= self._last_request_number:
-            raise ForwardFrameInvalid("a request came twice")
+            raise ForwardFrameInvalid("a request number was repeated")
         owner = self._owner
         if self._is_closing:
             return  # the shutdown frame has already notified the peer
         self._last_request_number = request_frame.number
         if not owner.is_member(self.peer):
-            self.send_frame(RejectFrame(request_frame.number, "this node is no member of the cluster any more"))
+            self.send_frame(RejectFrame(request_frame.number, "this node is no longer a member of the cluster"))
         elif not owner.reserve_capacity(len(request_frame.payload)):
             self.send_frame(RejectFrame(request_frame.number, "the active node is busy"))
         else:
@@ -233,7 +233,7 @@ class _ReceiverLink(ForwardLink):
                 OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}"),
                 self.peer_format,
             )
-        except Exception as error:  # noqa: BLE001  -- the border: what it did, only the log may know
+        except Exception as error:  # noqa: BLE001  -- a task supervisor; the outcome is unknown
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
             response_frame = encode(
                 OutcomeUnknownFrame(request_frame.number, "the active node failed"), self.peer_format

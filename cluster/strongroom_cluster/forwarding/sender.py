@@ -46,7 +46,7 @@ class ForwardSender:
         self._links: dict[tuple[str, str], _SenderLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
         self._waiting_targets: list[tuple[str, str]] = []  # the target of each request that waits for a link
-        self._open: set[_SenderLink] = set()
+        self._open_links: set[_SenderLink] = set()
         self._is_closed = False
         if credentials is not None:
             self.renew(credentials)
@@ -54,7 +54,7 @@ class ForwardSender:
     def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs for new connections, and retire links that are no longer trusted."""
         self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
-        for link in list(self._open):
+        for link in list(self._open_links):
             if not link.is_trusted(credentials.trusted):
                 link.retire()
 
@@ -96,7 +96,7 @@ class ForwardSender:
 
     def abandon_peer(self, peer: str) -> None:
         """Close the links to a former active node. Its pending requests fail with ForwardOutcomeUnknown."""
-        for link in list(self._open):
+        for link in list(self._open_links):
             if link.peer == peer:
                 link.abort()
 
@@ -111,7 +111,7 @@ class ForwardSender:
         dials = list(self._dials.values())
         for dial in dials:
             dial.cancel()
-        for link in list(self._open):
+        for link in list(self._open_links):
             link.abort()
         await asyncio.gather(*dials, return_exceptions=True)
 
@@ -120,7 +120,7 @@ class ForwardSender:
     async def _acquire_link(self, target: tuple[str, str]) -> "_SenderLink":
         """Return a writable link to the target, dialing if necessary. Raises ForwardRejected."""
         if self._is_closed:
-            raise ForwardRejected("this node stops")
+            raise ForwardRejected("this node is stopping")
         link = self._find_usable_link(target)
         if link is None:
             dial = self._dial(target)
@@ -130,7 +130,7 @@ class ForwardSender:
             finally:
                 self._waiting_targets.remove(target)
             if dial.cancelled():
-                raise ForwardRejected("this node stops")
+                raise ForwardRejected("this node is stopping")
             if dial.exception() is not None:
                 raise ForwardRejected("the active node cannot be reached") from dial.exception()
             link = dial.result()
@@ -184,11 +184,11 @@ class ForwardSender:
 
     def register_link(self, link: "_SenderLink") -> None:
         """Register an authenticated link."""
-        self._open.add(link)
+        self._open_links.add(link)
 
     def unregister_link(self, link: "_SenderLink") -> None:
         """Unregister a closed link."""
-        self._open.discard(link)
+        self._open_links.discard(link)
         self._links = {target: other for target, other in self._links.items() if other is not link}
 
 
@@ -292,7 +292,7 @@ class _SenderLink(ForwardLink):
         match frame:
             case WelcomeFrame(version):
                 if version != VERSION or self._welcome.is_set():
-                    raise ForwardFrameInvalid("a welcome to another version, or a second one")
+                    raise ForwardFrameInvalid("received a duplicate welcome frame, or one with an unsupported version")
                 self._welcome.set()
             case ShutdownFrame(last_accepted):
                 self._is_retired = True
@@ -308,7 +308,7 @@ class _SenderLink(ForwardLink):
             case OutcomeUnknownFrame(number, reason):
                 self._resolve_request(number, ForwardOutcomeUnknown(reason))
             case _:
-                raise ForwardFrameInvalid("only requests are sent this way")
+                raise ForwardFrameInvalid("received a request frame on a connection for responses")
 
     def _resolve_request(
         self, number: int, outcome: ForwardedResponse | ForwardRejected | ForwardOutcomeUnknown

@@ -75,7 +75,7 @@ class _Driver(GuardedConnection):
         return self._result.rows or ()
 
     def close(self, *, is_idle: bool = False) -> None:
-        """Close the socket without waiting for unsent data, which a frozen server would never take."""
+        """Close the socket without waiting for unsent data, which a frozen server would never read."""
         if self._writer is not None:
             with suppress(*_CONNECTION_ERRORS):
                 if is_idle and self.is_open:
@@ -143,7 +143,7 @@ class MySQLConnection:
     def require_writable(self, read_only: object) -> None:
         """Close the connection if the value of `read_only` is on. Raises DatabaseUnreachable.
 
-        A primary is demoted without a restart, so its sessions could go on reading stale data.
+        A primary is demoted without a restart, so its sessions could continue to read stale data.
         """
         if not is_off(read_only):
             self.terminate()
@@ -155,7 +155,7 @@ class MySQLConnection:
 
 
 def compute_timeout(data_bytes: int) -> float:
-    """Return the timeout of a statement that sends or receives so much data."""
+    """Return the timeout of a statement that sends or receives `data_bytes` bytes."""
     return QUERY_TIMEOUT_SECONDS + data_bytes / TRANSFER_BYTES_PER_SECOND_MIN
 
 

@@ -22,7 +22,7 @@ IDLE_TIMEOUT_SECONDS: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class NodeRegistration:
-    """A node as the database knows it: its quoted key, the latest format that it reads, and its cluster's locks."""
+    """A node's registration: its quoted key, the latest format that it reads, and its cluster's lock names."""
 
     node: str
     format: int

@@ -81,7 +81,7 @@ class Tables:
         ]
 
     def build_engine_query(self) -> str:
-        """Build the query for the names and engines of those tables that are not InnoDB's."""
+        """Build the query for the names and engines of the tables that do not use InnoDB."""
         names = ", ".join(quote_text(f"{self._prefix}_{name}") for name in _COLUMNS)
         return (
             "SELECT table_name, engine FROM information_schema.tables"
@@ -104,11 +104,11 @@ class LockNames:
     prefix: str
 
     def build_term_name(self, term: int | str) -> str:
-        """Name the lock of the session that owns a term, given as a number or a column."""
+        """Build the lock name for the session that owns a term. `term` is a number or a column name."""
         return f"CONCAT('{self.prefix}:term:', {term})"
 
     def build_node_name(self, node: str) -> str:
-        """Name the lock of a running node, given as the result of `quote_node` or a column."""
+        """Build the lock name for a running node. `node` is the result of `quote_node` or a column name."""
         return f"CONCAT('{self.prefix}:node:', {node})"
 
 

@@ -30,16 +30,18 @@ VARIABLES: Final = (
     "wsrep_provider",
     *(
         f"{prefix}_{name}"
-        for prefix, wait_variables in _SEMISYNC.items()
-        for name in ("enabled", "timeout", wait_variables)
+        for prefix, wait_variable in _SEMISYNC.items()
+        for name in ("enabled", "timeout", wait_variable)
     ),
 )
 """The variables that `assess_server` reads. Each server has only some of them."""
 
 _MYSQL_VERSION_MIN: Final = (8, 0)
 _MARIADB_VERSION_MIN: Final = (10, 6)
-_LOCAL_LOCKS: Final = "row locks are local to each server, so they cannot fence a former leader"
-_FALLBACK: Final = "commits succeed without a replica, and a failover of the database then loses acknowledged writes"
+_LOCAL_LOCKS_REASON: Final = "row locks are local to each server, so they cannot fence a former leader"
+_DATA_LOSS_RISK: Final = (
+    "commits succeed without a replica, and a failover of the database then loses acknowledged writes"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,9 +83,9 @@ def _list_unsupported_settings(variables: Mapping[str, str]) -> Iterator[str]:
     if numbers < (_MARIADB_VERSION_MIN if "mariadb" in version.lower() else _MYSQL_VERSION_MIN):
         yield f"the server has version {version}: MySQL 8.0 or MariaDB 10.6 is the oldest that is supported"
     if variables.get("wsrep_on") == "ON" and variables.get("wsrep_provider", "none").lower() != "none":
-        yield f"Galera (wsrep_on = ON) is not supported: {_LOCAL_LOCKS}"
+        yield f"Galera (wsrep_on = ON) is not supported: {_LOCAL_LOCKS_REASON}"
     if variables.get("group_replication_group_name") and variables["group_replication_single_primary_mode"] != "ON":
-        yield f"group_replication_single_primary_mode = OFF is not supported: {_LOCAL_LOCKS}"
+        yield f"group_replication_single_primary_mode = OFF is not supported: {_LOCAL_LOCKS_REASON}"
     if variables.get("log_bin") == "ON" and variables.get("binlog_format") == "STATEMENT":
         yield "binlog_format = STATEMENT cannot log writes under READ COMMITTED: set it to ROW"
     if (packet_bytes := int(variables.get("max_allowed_packet", 0))) < PACKET_BYTES_MIN:
@@ -96,12 +98,12 @@ def _list_risks(variables: Mapping[str, str]) -> Iterator[str]:
         yield f"the database runs with innodb_flush_log_at_trx_commit = {flush}: a crash can lose acknowledged writes"
     if variables.get("log_bin") == "ON" and (sync := variables.get("sync_binlog")) != "1":
         yield f"the database runs with sync_binlog = {sync}: a power failure can lose acknowledged writes"
-    for prefix, wait_variables in _SEMISYNC.items():
+    for prefix, wait_variable in _SEMISYNC.items():
         if variables.get(f"{prefix}_enabled") != "ON":
             continue
         if variables.get("log_bin") != "ON":
-            yield f"{prefix}_enabled has no effect with log_bin = OFF: {_FALLBACK}"
+            yield f"{prefix}_enabled has no effect with log_bin = OFF: {_DATA_LOSS_RISK}"
         if (timeout := int(variables[f"{prefix}_timeout"])) < SEMISYNC_TIMEOUT_MILLISECONDS_MIN:
-            yield f"the database runs with {prefix}_timeout = {timeout}: after so many milliseconds, {_FALLBACK}"
-        if variables.get(f"{prefix}_{wait_variables}") == "OFF":
-            yield f"the database runs with {prefix}_{wait_variables} = OFF: {_FALLBACK}"
+            yield f"the database runs with {prefix}_timeout = {timeout}: after that many ms, {_DATA_LOSS_RISK}"
+        if variables.get(f"{prefix}_{wait_variable}") == "OFF":
+            yield f"the database runs with {prefix}_{wait_variable} = OFF: {_DATA_LOSS_RISK}"

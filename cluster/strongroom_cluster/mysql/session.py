@@ -37,11 +37,11 @@ _DELETE_ENTRIES_MAX: Final = 100
 _DELETE_PARTS_MAX: Final = 4
 _MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log and keeps no request waiting
 
-_TERM_DRAWS_MAX: Final = 3  # a competitor may draw the same number
+_TERM_ATTEMPTS_MAX: Final = 3  # another node may choose the same random term
 
 _NO_SUCH_DATABASE_OR_TABLE: Final = frozenset({1049, 1146})
 _LEASE_AGE: Final = "TIMESTAMPDIFF(MICROSECOND, renewed, UTC_TIMESTAMP(6))"
-_MICROSECONDS: Final = 1_000_000
+_MICROSECONDS_PER_SECOND: Final = 1_000_000
 
 
 class MySQLSession:
@@ -102,16 +102,16 @@ class MySQLSession:
             raise DatabaseUnsupported(f"table {name} has ENGINE = {engine}, and only InnoDB can fence a former leader")
 
     async def register(self, index: int, node_format: int) -> LogExtent:
-        """Read the log's extent, derive the lock names, and show that the session can commit."""
+        """Read the log's extent, derive the lock names, and verify that the session can commit."""
         tables = self._tables
-        history, last_index, term, number = await self._read_from_leader_row(
+        history, last_index, term, cluster_format = await self._read_from_leader_row(
             f"history, {self._last_index}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
             f" (SELECT MAX(term) FROM {tables.states} WHERE log_index = {index})), format"
         )
         self._registration = NodeRegistration(quote_node(self._node_id), node_format, tables.derive_lock_names(history))
         if self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
-        return LogExtent(history, last_index, term, number)
+        return LogExtent(history, last_index, term, cluster_format)
 
     async def claim_node_id(self) -> str | None:
         """Take the node's lock, or return the host of the process that has it."""
@@ -134,7 +134,16 @@ class MySQLSession:
     async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
         """Read the leader row."""
         await self._connection.refresh_profile()
-        term, holder, address, lease_age, owner, last_index, number, read_only = await self._read_from_leader_row(
+        (
+            term,
+            holder,
+            address,
+            lease_age,
+            owner,
+            last_index,
+            cluster_format,
+            read_only,
+        ) = await self._read_from_leader_row(
             f"term, holder, address, {_LEASE_AGE}, IS_USED_LOCK({self._registration.locks.build_term_name('term')}),"
             f" {self._last_index}, format, CONCAT(@@global.read_only)"  # MariaDB's JSON would have a bare OFF
         )
@@ -142,7 +151,9 @@ class MySQLSession:
         if verify_primary and self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
         is_connected = bool(holder) and owner is not None
-        return LeaderRow(term, holder, address, lease_age / _MICROSECONDS, is_connected, last_index, number)
+        return LeaderRow(
+            term, holder, address, lease_age / _MICROSECONDS_PER_SECOND, is_connected, last_index, cluster_format
+        )
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row, and in a second statement the entries if there are new ones."""
@@ -169,7 +180,7 @@ class MySQLSession:
         await self._execute(self._registration.build_upsert(self._tables))
 
     async def _read_from_leader_row(self, columns: str) -> Any:
-        """Return the values of expressions. They travel in one column, because the driver's cost is per column."""
+        """Return the values of expressions. They are fetched as one JSON column, as the driver's cost is per column."""
         rows = await self._query(f"SELECT JSON_ARRAY({columns}) AS a FROM {self._tables.leader} WHERE id = 1")
         if not rows:
             raise DatabaseRejected(f"the row of {self._tables.leader} is missing: restore all tables from one backup")
@@ -183,7 +194,7 @@ class MySQLSession:
             term,
             f", holder = {quote_text(self._node_id)}, address = {quote_text(address)}",
             f" AND (holder = '' OR IS_USED_LOCK({self._registration.locks.build_term_name(term)}) IS NULL"
-            f" OR ABS({_LEASE_AGE}) > {int(LEASE_SECONDS * _MICROSECONDS)})",
+            f" OR ABS({_LEASE_AGE}) > {int(LEASE_SECONDS * _MICROSECONDS_PER_SECOND)})",
         )
 
     async def raise_term(self, term: int) -> int:
@@ -202,7 +213,7 @@ class MySQLSession:
 
     async def _lock_next_term(self, term: int) -> int:
         """Choose a later term and take its lock. A failure raises, because 0 would mean that `term` is fenced."""
-        for _ in range(_TERM_DRAWS_MAX):
+        for _ in range(_TERM_ATTEMPTS_MAX):
             next_term = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
             if (await self._query(f"SELECT GET_LOCK({self._registration.locks.build_term_name(next_term)}, 0)"))[0][0]:
                 return next_term
@@ -235,7 +246,7 @@ class MySQLSession:
         return bool(await self._execute(statement, seconds=compute_timeout(len(statement))))
 
     async def find_entry(self, index: int) -> EntryStatus:
-        """Return what the database has at an index."""
+        """Return the term of the entry at an index, and whether a snapshot covers that index."""
         ((term, is_covered),) = await self._query(
             f"SELECT (SELECT term FROM {self._tables.log} WHERE log_index = {index}),"
             f" EXISTS (SELECT 1 FROM {self._tables.states} WHERE log_index >= {index})"

@@ -51,10 +51,10 @@ RESPONSIVE_WITHIN_SECONDS: Final = 1.0
 _SALT_BYTES: Final = 16
 _NONCE_BYTES: Final = 32
 _KEY_BYTES: Final = 32
-_JOIN_KEY: Final = b"strongroom join key 1"
-_CHALLENGE: Final = b"strongroom join challenge 1"
-_GRANT: Final = b"strongroom join grant 1"
-_PROOF: Final = b"strongroom join proof 1"
+_JOIN_KEY_LABEL: Final = b"strongroom join key 1"
+_CHALLENGE_LABEL: Final = b"strongroom join challenge 1"
+_GRANT_LABEL: Final = b"strongroom join grant 1"
+_PROOF_LABEL: Final = b"strongroom join proof 1"
 _NODE_ID: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9])?")
 _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
@@ -88,7 +88,7 @@ class JoinGrant:
 def validate_node_id(node_id: str) -> str:
     """Return the ID. Raises JoinRejected unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
     if not _NODE_ID.fullmatch(node_id):
-        raise JoinRejected("a node id is 1 to 128 letters, digits, dots, dashes and underscores, as a name would be")
+        raise JoinRejected("a node id is 1 to 128 letters, digits, dots, dashes and underscores, like a host name")
     return node_id
 
 
@@ -102,7 +102,7 @@ def validate_address(address: str) -> str:
         parsed = ipaddress.ip_address(host[1:-1] if is_bracketed else host)
     except ValueError:
         if is_bracketed or not _HOST.fullmatch(host):
-            raise JoinRejected("a cluster address names no host") from None
+            raise JoinRejected("a cluster address has no valid host") from None
         return address
     if is_bracketed is not (parsed.version == 6) or "%" in host:
         raise JoinRejected("a cluster address is host:port, with an IPv6 host in brackets")
@@ -144,8 +144,8 @@ def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterab
     owner = {address: name for name, address in members.addresses.items()}.get(candidate.address)
     if owner is not None and owner != candidate.node_id:
         raise JoinRejected(
-            f'the member "{owner}", a node of another id, has the cluster_addr {candidate.address}: give this one'
-            " its own, or remove that one"
+            f'the member "{owner}", a different node, already has the cluster_addr {candidate.address}:'
+            " use a unique address, or remove that member"
         )
     if candidate.node_id not in members and len(members.addresses) >= MEMBERS_MAX:
         raise JoinRejected(f"the cluster has {MEMBERS_MAX} members already")
@@ -173,12 +173,12 @@ class JoinChallenger:
         if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_PER_SALT_MAX:
             new_salt = random_bytes(_SALT_BYTES)
             self._salts = [
-                _Salt(new_salt, AEAD(_derive_subkey(self._join_key, new_salt, _CHALLENGE))),
+                _Salt(new_salt, AEAD(_derive_subkey(self._join_key, new_salt, _CHALLENGE_LABEL))),
                 *self._salts[:1],
             ]
         current = self._salts[0]
         plaintext = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_TTL_SECONDS])
-        return current.salt + current.aead.seal(plaintext, _CHALLENGE + current.salt)
+        return current.salt + current.aead.seal(plaintext, _CHALLENGE_LABEL + current.salt)
 
     def verify_proof(self, challenge: bytes, proof: bytes, candidate: JoinCandidate, now: float) -> None:
         """Raise JoinRejected unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
@@ -193,7 +193,7 @@ class JoinChallenger:
         if now >= expires_at:
             raise JoinRejected("the challenge has expired: request a new one")
         self._solved_challenges = {
-            solved_nonce: until for solved_nonce, until in self._solved_challenges.items() if until > now
+            solved_nonce: expiry for solved_nonce, expiry in self._solved_challenges.items() if expiry > now
         }
         if nonce in self._solved_challenges:
             raise JoinRejected("the challenge was already used: request a new one")
@@ -209,7 +209,7 @@ class JoinChallenger:
             [credentials.certificate, credentials.key.reveal(), credentials.trusted, encode_members(members)]
         )
         salt = random_bytes(_SALT_BYTES)
-        return salt + AEAD(_derive_subkey(self._join_key, salt, _GRANT)).seal(
+        return salt + AEAD(_derive_subkey(self._join_key, salt, _GRANT_LABEL)).seal(
             packed, _build_associated_data(challenge, candidate.node_id)
         )
 
@@ -238,7 +238,7 @@ def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCand
         raise JoinFailed("the challenge has a wrong size")
     try:
         nonce, node_id, _ = _read_challenge(
-            AEAD(_derive_subkey(join_key, challenge[:_SALT_BYTES], _CHALLENGE)), challenge
+            AEAD(_derive_subkey(join_key, challenge[:_SALT_BYTES], _CHALLENGE_LABEL)), challenge
         )
     except FrameInvalid:
         raise JoinFailed("the challenge was issued by a cluster with a different seal") from None
@@ -251,23 +251,23 @@ def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate
     """Decrypt the active node's grant. Raises JoinFailed."""
     if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
         raise JoinFailed("the active node's grant has a wrong size")
-    cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT))
+    cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT_LABEL))
     try:
         match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
             case [bytes(certificate), bytes(key), bytes(trusted), bytes(members), *_]:
                 return JoinGrant(NodeCredentials(certificate, SecretBytes(key), trusted), decode_members(members))
             case _:
-                raise JoinFailed("the active node's grant has a wrong shape")
+                raise JoinFailed("the active node's grant is malformed")
     except (FrameInvalid, CodecInvalid):
-        raise JoinFailed("the active node's grant does not open") from None
+        raise JoinFailed("the active node's grant cannot be decrypted") from None
 
 
-# Both
+# Shared by the active node and the new node
 
 
 def derive_join_key(root_key: bytes) -> SecretBytes:
     """Derive the join key from the root key with HKDF (RFC 5869). It reveals nothing about the root key."""
-    return SecretBytes(HKDF(hashes.SHA256(), _KEY_BYTES, None, _JOIN_KEY).derive(root_key))
+    return SecretBytes(HKDF(hashes.SHA256(), _KEY_BYTES, None, _JOIN_KEY_LABEL).derive(root_key))
 
 
 def _derive_subkey(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
@@ -279,16 +279,16 @@ def _derive_subkey(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
 def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
     """Decrypt a challenge into its nonce, node ID and expiry. Raises FrameInvalid."""
     nonce, node_id, expires_at, *_ = codec.unpack(
-        cipher.open(challenge, _CHALLENGE + challenge[:_SALT_BYTES], _SALT_BYTES)
+        cipher.open(challenge, _CHALLENGE_LABEL + challenge[:_SALT_BYTES], _SALT_BYTES)
     )
     return nonce, node_id, expires_at
 
 
 def _compute_proof(nonce: bytes, candidate: JoinCandidate) -> bytes:
-    message = codec.pack([_PROOF, candidate.node_id, candidate.address, candidate.non_voter])
+    message = codec.pack([_PROOF_LABEL, candidate.node_id, candidate.address, candidate.non_voter])
     return hmac.digest(nonce, message, "sha256")
 
 
 def _build_associated_data(challenge: bytes, node_id: str) -> bytes:
     """Build the associated data that binds a grant to its challenge and node."""
-    return codec.pack([_GRANT, challenge, node_id])
+    return codec.pack([_GRANT_LABEL, challenge, node_id])

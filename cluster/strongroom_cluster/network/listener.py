@@ -42,7 +42,7 @@ class ClusterListener:
         self._host = host
         self._handshake_seconds_max = handshake_seconds_max
         self._tasks: set[asyncio.Future[Any]] = set()
-        self._open: set[_ALPNDispatcher] = set()
+        self._open_connections: set[_ALPNDispatcher] = set()
         self._handshakes: Counter[str] = Counter()  # in progress, by source address
         self._socket: socket.socket | None = None
         self.renew(credentials)
@@ -95,7 +95,7 @@ class ClusterListener:
         remote_address = f"{address[0]}:{address[1]}"
         handshakes = self._handshakes
         is_over_limit = handshakes[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or handshakes.total() >= HANDSHAKES_MAX
-        if is_over_limit or len(self._open) >= CONNECTIONS_MAX:
+        if is_over_limit or len(self._open_connections) >= CONNECTIONS_MAX:
             client_socket.close()
             self.rejection_log.report_rejection("too many connections", remote_address)
             return
@@ -126,11 +126,11 @@ class ClusterListener:
 
     def register_connection(self, dispatcher: "_ALPNDispatcher") -> None:
         """Register an authenticated connection."""
-        self._open.add(dispatcher)
+        self._open_connections.add(dispatcher)
 
     def unregister_connection(self, dispatcher: "_ALPNDispatcher") -> None:
         """Unregister a closed connection."""
-        self._open.discard(dispatcher)
+        self._open_connections.discard(dispatcher)
 
 
 class _ALPNDispatcher(asyncio.Protocol):
@@ -149,7 +149,7 @@ class _ALPNDispatcher(asyncio.Protocol):
         create_link = self._owner.protocols.get(alpn_protocol or "")
         if create_link is None:
             self._owner.rejection_log.report_rejection(
-                "the other side speaks another protocol or version", self.remote_address
+                "the peer uses an unsupported protocol or version", self.remote_address
             )
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return

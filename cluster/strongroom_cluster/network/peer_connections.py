@@ -77,7 +77,7 @@ class PeerConnections:
         self._transport = transport
         self._handler = handler
         self._is_member = is_member
-        self._active = ""  # the node that requests are forwarded to
+        self._active_peer = ""  # the node that requests are forwarded to
         self._listener: ClusterListener | None = None
         self._incoming: ForwardReceiver | None = None
         self._outgoing: ForwardSender | None = None
@@ -120,9 +120,9 @@ class PeerConnections:
     def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""
         self._credentials = credentials
-        for part in (self._listener, self._incoming, self._outgoing, self._transport, self.notices, self.reporter):
-            if part is not None:
-                part.renew(credentials)
+        for component in (self._listener, self._incoming, self._outgoing, self._transport, self.notices, self.reporter):
+            if component is not None:
+                component.renew(credentials)
 
     def publish_role(self) -> None:
         """Pass a change of leader to the stall reporter at once: a new active node has work to do, and may stall."""
@@ -144,16 +144,16 @@ class PeerConnections:
         The previous active node gets a short grace period for pending requests. A frozen or partitioned node would
         never respond, so those requests then fail with an unknown outcome instead of waiting for their timeout.
         """
-        before, self._active = self._active, peer
+        previous_active, self._active_peer = self._active_peer, peer
         if self._outgoing is None:
             return
-        if before not in {"", peer}:
-            asyncio.get_running_loop().call_later(ABANDON_DELAY_SECONDS, self._abandon_peer, before)
+        if previous_active not in {"", peer}:
+            asyncio.get_running_loop().call_later(ABANDON_DELAY_SECONDS, self._abandon_peer, previous_active)
         if peer:
             self._outgoing.preconnect(peer, address)
 
     def _abandon_peer(self, peer: str) -> None:
-        if peer != self._active and self._outgoing is not None:
+        if peer != self._active_peer and self._outgoing is not None:
             self._outgoing.abandon_peer(peer)
 
     async def forward(

@@ -32,14 +32,14 @@ _SETTINGS: Final = {
     "jit": "off",
 }
 # The first query of a session runs under the role's search path, so it names everything with its schema.
-_DESCRIBE: Final = (
+_DESCRIBE_SERVER: Final = (
     "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
     " pg_catalog.current_setting('synchronous_standby_names')"
 )
 _PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
-_BACKEND: Final = "SELECT pg_catalog.pg_backend_pid()"
+_SELECT_BACKEND_PID: Final = "SELECT pg_catalog.pg_backend_pid()"
 _PROBE_ORDER: Final = (0, 0, 1, 1, 0, 1, 0)
-_SET: Final = (
+_APPLY_SETTINGS: Final = (
     "SELECT set_config(s.name, v.value, false) FROM pg_settings AS s"
     " JOIN unnest($1::text[], $2::text[]) AS v(name, value) ON v.name = s.name"
 )
@@ -129,9 +129,9 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) 
     """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
     session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
     try:
-        session.schemas, session.fsync, session.standby_names = (await session.query(_DESCRIBE))[0]
+        session.schemas, session.fsync, session.standby_names = (await session.query(_DESCRIBE_SERVER))[0]
         await session.query(_PIN_SEARCH_PATH)
-        await session.query(_SET, list(_SETTINGS), list(_SETTINGS.values()))
+        await session.query(_APPLY_SETTINGS, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:
         session.terminate()
         raise
@@ -148,10 +148,10 @@ async def require_session_mode(address: DatabaseAddress, server: tuple[str, int]
     sessions: list[PostgresqlConnection] = []
     try:
         sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        if (await sessions[0].query(_BACKEND))[0][0] == sessions[0].announced_pid:
+        if (await sessions[0].query(_SELECT_BACKEND_PID))[0][0] == sessions[0].announced_pid:
             return
         sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        pairs = {(client, (await sessions[client].query(_BACKEND))[0][0]) for client in _PROBE_ORDER}
+        pairs = {(client, (await sessions[client].query(_SELECT_BACKEND_PID))[0][0]) for client in _PROBE_ORDER}
     finally:
         for session in sessions:
             session.terminate()

@@ -5,7 +5,7 @@ from typing import Final
 
 _METHOD: Final = re.compile(r"\s*(?:(?:FIRST|ANY)\s+)?([0-9]+)\s*\((.*)\)\s*", re.IGNORECASE | re.DOTALL)
 _NAME: Final = re.compile(r'"(?:""|[^"])*"|[^\s,"]+')
-_CONSEQUENCE: Final = (
+_FAILOVER_RISK: Final = (
     "after a failover the old primary can continue to acknowledge writes, and those are lost unless it is stopped"
     " before a standby is promoted"
 )
@@ -24,9 +24,11 @@ def list_durability_risks(fsync: str, standby_names: str, host_count: int) -> li
     required = int(method[1]) if method else 1
     names = [name.strip('"') for name in _NAME.findall(method[2] if method else standby_names)]
     if "*" in names:
-        risks.append(f"synchronous_standby_names lets any standby confirm a commit (*): with several, {_CONSEQUENCE}")
+        risks.append(f"synchronous_standby_names lets any standby confirm a commit (*): with several, {_FAILOVER_RISK}")
     elif required < len(names):
-        risks.append(f"only {required} of {len(names)} synchronous_standby_names must confirm a commit: {_CONSEQUENCE}")
+        risks.append(
+            f"only {required} of {len(names)} synchronous_standby_names must confirm a commit: {_FAILOVER_RISK}"
+        )
     elif not names and host_count > 1:
-        risks.append(f"connection_url has several hosts, but the database has no synchronous standby: {_CONSEQUENCE}")
+        risks.append(f"connection_url has several hosts, but the database has no synchronous standby: {_FAILOVER_RISK}")
     return risks

@@ -4,7 +4,7 @@ Sessions run with `search_path = pg_catalog, pg_temp`, so that no other user's f
 built-in one. Tables are therefore named with their schema.
 """
 
-# ruff: noqa: S608 -- the only texts put in are names of tables, quoted
+# ruff: noqa: S608 -- only quoted table names are interpolated
 
 from dataclasses import dataclass, fields
 from typing import Final
@@ -78,7 +78,7 @@ class Statements:
 
 # A read that commits: with synchronous standbys, a deposed primary cannot complete it. PostgreSQL checks the privilege
 # for the function even in a branch that is not taken, so statements come with and without it.
-_VERIFY: Final = "pg_logical_emit_message(true, 'strongroom', '')"
+_VERIFY_PRIMARY: Final = "pg_logical_emit_message(true, 'strongroom', '')"
 _CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
@@ -96,13 +96,13 @@ _ENTRIES: Final = (
     f" FROM (SELECT * FROM {{log}} WHERE index > $1 ORDER BY index LIMIT {FETCH_ENTRIES_MAX}) AS f) AS e"
     f" ON e.before < {FETCH_BYTES_MAX} ORDER BY e.index"
 )
-_OWN_SESSION: Final = (
+_ASSIGN_TO_THIS_SESSION: Final = (
     "renewed = clock_timestamp(), backend = pg_backend_pid(),"
     " started = (SELECT s.backend_start FROM pg_stat_get_activity(pg_backend_pid()) AS s)"
 )
-_HELD: Final = "SELECT FROM {lead} WHERE term = $1"
+_TERM_IS_CURRENT: Final = "SELECT FROM {lead} WHERE term = $1"
 # Each session holds a shared advisory lock with two keys: one for the cluster and node ID, and one for the process.
-_NODE: Final = "hashtext(l.history || {})"
+_NODE_KEY: Final = "hashtext(l.history || {})"
 # A second shared lock has a single key: this class ("STRO") in the upper half, and the latest format that the session's
 # node supports in the lower half. The first release with this storage takes no such lock, and reads format 2.
 _FORMAT_CLASS: Final = 0x5354524F
@@ -126,31 +126,31 @@ _TEMPLATES: Final = Statements(
         " (SELECT max(term) FROM {states} WHERE index = $1)) AS term,"
         " current_setting('synchronous_standby_names') AS standbys,"
         f" pg_advisory_lock_shared({_FORMAT_CLASS << 32} + $4::int) AS format_lock,"
-        f" pg_advisory_lock_shared({_NODE.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"
+        f" pg_advisory_lock_shared({_NODE_KEY.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"
     ),
     find_duplicates=(
         "SELECT host((SELECT client_addr FROM pg_stat_get_activity(k.pid))) AS host"
         f" FROM {{lead}} AS l, ({_LOCKS}) AS k"
-        f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE.format('$2::text')} & 4294967295"
+        f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE_KEY.format('$2::text')} & 4294967295"
     ),
-    verify_primary=f"SELECT {_VERIFY}",
+    verify_primary=f"SELECT {_VERIFY_PRIMARY}",
     read_leader=f"SELECT {_LEADER_ROW} FROM {{lead}} AS l",
-    read_leader_and_verify=f"SELECT {_LEADER_ROW}, {_VERIFY} AS proof FROM {{lead}} AS l",
+    read_leader_and_verify=f"SELECT {_LEADER_ROW}, {_VERIFY_PRIMARY} AS proof FROM {{lead}} AS l",
     fetch=f"SELECT {_LEADER_ROW}, {_ENTRIES}",
-    fetch_and_verify=f"SELECT {_LEADER_ROW}, (SELECT {_VERIFY}) AS proof, {_ENTRIES}",
+    fetch_and_verify=f"SELECT {_LEADER_ROW}, (SELECT {_VERIFY_PRIMARY}) AS proof, {_ENTRIES}",
     # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
     # not known members but still follow the log.
     upgrade_format=(
         f"WITH k AS ({_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
         " AND NOT EXISTS (SELECT FROM unnest($3::text[]) AS node WHERE NOT EXISTS"
-        f" (SELECT FROM k WHERE objsubid = 2 AND classid = {_NODE.format('node')} & 4294967295))"
+        f" (SELECT FROM k WHERE objsubid = 2 AND classid = {_NODE_KEY.format('node')} & 4294967295))"
         " AND NOT EXISTS (SELECT FROM pg_stat_activity AS s WHERE s.datname = current_database()"
         " AND starts_with(s.application_name, 'strongroom ') AND NOT EXISTS (SELECT FROM k"
         f" WHERE k.pid = s.pid AND objsubid = 1 AND classid = {_FORMAT_CLASS} AND objid >= $2::int))"
         " RETURNING format"
     ),
     take_leadership=(
-        f"UPDATE {{lead}} AS l SET term = {_NEXT_TERM}, holder = $2, address = $3, {_OWN_SESSION}"
+        f"UPDATE {{lead}} AS l SET term = {_NEXT_TERM}, holder = $2, address = $3, {_ASSIGN_TO_THIS_SESSION}"
         f" WHERE term = $1 AND (holder = '' OR NOT {_CONNECTED.format(row='l')}"
         " OR abs(extract(epoch FROM clock_timestamp() - renewed)) > $4) RETURNING term"
     ),
@@ -160,7 +160,7 @@ _TEMPLATES: Final = Statements(
     ),
     renew="UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING term",
     release="UPDATE {lead} SET holder = '', address = '', backend = 0 WHERE term = $1 RETURNING term",
-    raise_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_OWN_SESSION} WHERE term = $1 RETURNING term",
+    raise_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
     find=(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered"
@@ -181,15 +181,15 @@ _TEMPLATES: Final = Statements(
         " (SELECT index, sum(octet_length(data)) OVER (ORDER BY index DESC) AS since FROM {log}) AS l WHERE since > $1"
     ),
     delete_entries=(
-        "WITH gone AS (DELETE FROM {log} WHERE EXISTS (" + _HELD + ") AND index IN"
+        "WITH gone AS (DELETE FROM {log} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index IN"
         " (SELECT index FROM {log} WHERE index <= $2 ORDER BY index LIMIT $3) RETURNING 1)"
         " SELECT count(*) FROM gone HAVING count(*) > 0"
     ),
     delete_old_snapshots=(
-        "DELETE FROM {states} WHERE EXISTS (" + _HELD + ") AND index < (SELECT max(index) FROM {states})"
+        "DELETE FROM {states} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index < (SELECT max(index) FROM {states})"
     ),
     delete_orphaned_parts=(
-        "WITH gone AS (DELETE FROM {state} WHERE EXISTS (" + _HELD + ") AND (id, part) IN"
+        "WITH gone AS (DELETE FROM {state} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND (id, part) IN"
         " (SELECT id, part FROM {state} WHERE id NOT IN (SELECT id FROM {states}) AND id <> ALL ($3::bigint[])"
         " LIMIT $2) RETURNING 1)"
         " SELECT count(*) FROM gone HAVING count(*) > 0"
@@ -203,8 +203,8 @@ def build_statements(prefix: str, schema: str = "") -> Statements:
         raise TablePrefixInvalid(f"table must have 1 to {NAME_BYTES_MAX} bytes, all of them printable")
     qualifier = f"{quote_identifier(schema)}." if schema else ""
     names = {name: qualifier + quote_identifier(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
-    texts = {
+    statements = {
         field.name: getattr(_TEMPLATES, field.name).format(name=quote_literal(f"{prefix}_lead"), **names)
         for field in fields(Statements)
     }
-    return Statements(**texts)
+    return Statements(**statements)

@@ -13,7 +13,7 @@ from strongroom_cluster.postgresql.schema import Statements, build_statements
 
 _log = structlog.get_logger("strongroom.postgresql")
 
-_LOCK: Final = 0x5354524F4E47  # "STRONG": the advisory lock for creating the tables
+_CREATE_LOCK_KEY: Final = 0x5354524F4E47  # "STRONG": the advisory lock for creating the tables
 # Rows deleted per statement, so that no statement runs long.
 _DELETE_ENTRIES_MAX: Final = 1000
 _DELETE_PARTS_MAX: Final = 64
@@ -68,13 +68,13 @@ class PostgresqlSession:
             if not schemas:
                 raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
             script = build_statements(context.table, schemas[0]).create
-            await self._connection.create_if_missing(_LOCK, script, find, schemas)
+            await self._connection.create_if_missing(_CREATE_LOCK_KEY, script, find, schemas)
             _log.info("tables created", server=self._connection.server)
             rows = await self._query(find, schemas)
         self._sql = context.statements = build_statements(context.table, rows[0][0])
 
     async def register(self, index: int, node_format: int) -> LogExtent:
-        """Take the advisory locks that name this node and its format, and show that the session can commit."""
+        """Take the advisory locks that name this node and its format, and verify that the session can commit."""
         rows = await self._query(self._sql.prepare, index, self._node_id, self._context.process, node_format)
         if not rows:
             raise DatabaseRejected(
@@ -151,7 +151,7 @@ class PostgresqlSession:
         return bool(await self._query(self._sql.append, term, list(range(first, first + len(entries))), list(entries)))
 
     async def find_entry(self, index: int) -> EntryStatus:
-        """Return what the database has at an index."""
+        """Return the term of the entry at an index, and whether a snapshot covers that index."""
         return EntryStatus(*(await self._query(self._sql.find, index))[0])
 
     async def measure_log(self, after: int) -> int:

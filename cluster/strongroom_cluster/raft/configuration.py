@@ -8,7 +8,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import Members, decode_members, find_common_format
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.space import DiskOutlook, assess_outlook
+from strongroom_cluster.raft.disk.space import ClusterDiskStatus, assess_cluster_disks
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
@@ -21,7 +21,7 @@ class ClusterConfiguration:
     """The latest configuration in this node's log, and the peers that the node connects to as a result.
 
     `progress` is the leader's replication state for each peer. `connected` maps each reachable peer to the latest
-    format that it reads. `outlook` reports whether their disk space lets a leader commit.
+    format that it reads. `cluster_disks` reports whether the voters have the disk space to commit entries.
     """
 
     def __init__(self, context: RaftContext, raft: SyncObjRaft) -> None:
@@ -30,7 +30,7 @@ class ClusterConfiguration:
         self.members = Members()
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
-        self.outlook = DiskOutlook()
+        self.cluster_disks = ClusterDiskStatus()
         self.removed_peers: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
         self.quorum_recovery = context.quorum_recovery
         self.excluded_by: set[str] = set()  # nodes reporting that this node is not a member
@@ -157,7 +157,7 @@ class ClusterConfiguration:
         progress = self.progress.get(peer)
         if progress is not None and progress.acked:
             progress.restart(progress.acked + 1)
-        self.update_disk_outlook()
+        self.update_cluster_disks()
 
     def disconnect(self, peer: str) -> None:
         """Record that a peer is unreachable."""
@@ -166,7 +166,7 @@ class ClusterConfiguration:
         progress = self.progress.get(peer)
         if progress is not None:
             progress.end_snapshot()
-        self.update_disk_outlook()
+        self.update_cluster_disks()
 
     def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
@@ -206,11 +206,11 @@ class ClusterConfiguration:
             }
             self._update_peers()
 
-    def update_disk_outlook(self) -> None:
+    def update_cluster_disks(self) -> None:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         peer_statuses = [progress[name].disk_status for name in voters if name in self.connected and name in progress]
-        self.outlook = assess_outlook(len(voters), self._context.space.disk_status, peer_statuses)
+        self.cluster_disks = assess_cluster_disks(len(voters), self._context.space.disk_status, peer_statuses)
 
     def _reset_peer(self, name: str) -> None:
         self.removed_peers.pop(name, None)
@@ -231,4 +231,4 @@ class ClusterConfiguration:
         voters = set(self.members.voters) - {self._context.name}
         self._raft.set_nodes(voters, set(addresses) - voters)
         self._context.network.set_peers(addresses)
-        self.update_disk_outlook()
+        self.update_cluster_disks()

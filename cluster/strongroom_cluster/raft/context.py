@@ -56,7 +56,7 @@ class SnapshotWriter(Protocol):
         """Durably replace the state with the snapshot. Raises StoreFull without changing anything."""
         ...
 
-    def clear(self) -> None:
+    def delete_replaced_files(self) -> None:
         """Delete obsolete files after the log has been reset."""
         ...
 

@@ -1,7 +1,8 @@
 """One node's consensus logic. The driver provides the clock, network, disk and event loop.
 
-The driver calls `receive` for each message, and `pump` on every tick and soon after `wake`. It writes what
-`take_next_write` returns and then calls `on_synced`. Every method runs to completion without blocking.
+The driver calls `receive` for each message. On every tick and soon after `wake` it calls `pump`, which runs one
+iteration of the consensus loop. It writes what `take_next_write` returns and then calls `on_synced`. Every method runs
+to completion without blocking.
 """
 
 from collections.abc import Callable
@@ -49,20 +50,20 @@ class RaftCore:
         self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
         self.deferred_ack = deferred_ack = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
-        self.configuration = members = ClusterConfiguration(context, raft)
-        self.disks = DiskMonitor(context, raft, members)
-        self.transfer = LeadershipTransfer(context, raft, members)
-        self.elections = Elections(context, raft, members, self.transfer, deferred_ack)
+        self.configuration = configuration = ClusterConfiguration(context, raft)
+        self.disks = DiskMonitor(context, raft, configuration)
+        self.transfer = LeadershipTransfer(context, raft, configuration)
+        self.elections = Elections(context, raft, configuration, self.transfer, deferred_ack)
         self.stalls = StallTolerance(context, raft, self.elections)
-        self.catchup = SnapshotCatchup(context, raft, members, self)
-        self.restoration = RestoreCoordinator(context, raft, members, self)
+        self.catchup = SnapshotCatchup(context, raft, configuration, self)
+        self.restoration = RestoreCoordinator(context, raft, configuration, self)
         self.followers = LeaderReplication(
-            context, raft, members, disks=self.disks, catchup=self.catchup, restoration=self.restoration
+            context, raft, configuration, disks=self.disks, catchup=self.catchup, restoration=self.restoration
         )
         self.follower = FollowerReplication(
             context,
             raft,
-            members,
+            configuration,
             elections=self.elections,
             restoration=self.restoration,
             reads=follower_reads,
@@ -71,14 +72,14 @@ class RaftCore:
         self.reads = ReadIndexProtocol(
             context,
             raft,
-            members,
+            configuration,
             followers=self.followers,
             follower=self.follower,
             follower_reads=follower_reads,
             wake=wake,
         )
         self.entries = EntryPipeline(
-            context, raft, members,
+            context, raft, configuration,
             disks=self.disks, restoration=self.restoration, followers=self.followers, reads=follower_reads, wake=wake,
         )  # fmt: skip
         self.restoration.delete_unreferenced()
@@ -113,7 +114,9 @@ class RaftCore:
     @property
     def lacks_space(self) -> bool:
         """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
-        is_low_on_space = self.configuration.outlook.lacks_space or self.entries.undecided > self.raft.applied_index
+        is_low_on_space = (
+            self.configuration.cluster_disks.lacks_space or self.entries.abandoned_index > self.raft.applied_index
+        )
         return is_low_on_space and self.raft.is_leader
 
     def propose(self, command: bytes, on_settled: RestoreCallback) -> int:
@@ -145,10 +148,10 @@ class RaftCore:
         if not self.may_propose:
             raise ProposalRejected("this node is not the leader")
         if self.lacks_space:
-            where = (
+            affected_nodes = (
                 "on too many nodes of the cluster" if self.space.disk_status is DiskStatus.PLENTY else "on this node"
             )
-            raise ProposalDiskFull(f"no space left {where}")
+            raise ProposalDiskFull(f"no space left {affected_nodes}")
 
     def abandon_proposal(self, index: int) -> None:
         """Abandon a proposal that timed out.
@@ -158,9 +161,9 @@ class RaftCore:
         """
         self.entries.pending.pop(index, None)
         if self.lacks_space:
-            self.entries.undecided = max(self.entries.undecided, index)
+            self.entries.abandoned_index = max(self.entries.abandoned_index, index)
         elif self.raft.is_leader:
-            self.elections.step_down(f"entry {index} was not decided in time")
+            self.elections.step_down(f"entry {index} was not committed in time")
 
     def bootstrap(self, members: Members) -> None:
         """Durably write the first configuration entry to an empty log. All initial members start with this entry."""
@@ -192,7 +195,7 @@ class RaftCore:
             with FailStop(self.fail):
                 self.reads.send_requests(now())
 
-    def start_leadership_transfer(self, target: str | None = None, reason: str = "asked to") -> str:
+    def start_leadership_transfer(self, target: str | None = None, reason: str = "requested") -> str:
         """Start a leadership transfer, by default to the most up-to-date voter, and return the target.
 
         Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRejected.
@@ -228,7 +231,7 @@ class RaftCore:
         self.transfer.end()
         self.reads.fail_all()
         self.catchup.discard_incoming()
-        self.restoration.abort("the node stops")
+        self.restoration.abort("the node is stopping")
         for peer in list(self.configuration.connected):
             self.on_disconnected(peer)
 
@@ -245,7 +248,7 @@ class RaftCore:
             self.failure = error
             self.events.log(RaftEvent.STOPPED, error=repr(error), applied_index=self.raft.applied_index)
             self.reads.fail_all()
-            self.restoration.abort("the node stops")
+            self.restoration.abort("the node is stopping")
             self.wake()
 
     # Running
@@ -269,7 +272,9 @@ class RaftCore:
             self.reads.expire(current_time)
             self.restoration.pump(current_time)
             applicable_index = min(self.raft.commit_index, self.journal.durable_index)
-            if self.raft.applied_index < applicable_index and self.space.may_try(DiskConsumer.STORE, current_time):
+            if self.raft.applied_index < applicable_index and self.space.may_attempt_write(
+                DiskConsumer.STORE, current_time
+            ):
                 self.wake()
 
     def _run_leader_duties(self, current_time: float) -> None:
@@ -295,7 +300,7 @@ class RaftCore:
         journal = self.journal
         if not journal.is_dirty or journal.is_writing or self.failure is not None:
             return None
-        return journal.take_unwritten() if self.space.may_try(DiskConsumer.JOURNAL, now()) else None
+        return journal.take_unwritten() if self.space.may_attempt_write(DiskConsumer.JOURNAL, now()) else None
 
     def on_synced(self, *, may_skip_pump: bool = False) -> None:
         """Record and acknowledge a completed journal write, which may be partial if the disk is full.
@@ -387,7 +392,7 @@ class RaftCore:
             case wire.StagePart() | wire.StageAck() | wire.StageEnd():
                 self.restoration.receive(peer, message)
             case wire.ReadRequest() | wire.ReadReply():
-                raise AssertionError("taken before")
+                raise AssertionError("read messages are handled on the fast path")
             case _:
                 assert_never(message)
 
@@ -425,9 +430,9 @@ class _CallbackDispatcher:
         core.deferred_ack.drop()
         core.transfer.end()
         core.followers.begin_term()
-        core.entries.undecided = 0
+        core.entries.abandoned_index = 0
         core.restoration.on_elected_leader()
-        core.configuration.update_disk_outlook()
+        core.configuration.update_cluster_disks()
 
     def on_became_leader(self) -> None:
         """Record that this node became leader."""

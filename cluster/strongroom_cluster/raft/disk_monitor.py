@@ -28,7 +28,7 @@ class DiskMonitor:
                 self._transfer_not_before = now()
             else:
                 self._context.events.log(RaftEvent.DISK_SPACE, part=consumer.value)
-            self._configuration.update_disk_outlook()
+            self._configuration.update_cluster_disks()
 
     def record_free_space(self, free_bytes: int) -> bool:
         """Record the free space on this node and return whether its disk status changed."""
@@ -40,7 +40,7 @@ class DiskMonitor:
         else:
             self._context.events.log(RaftEvent.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
             self._delay_transfer()
-        self._configuration.update_disk_outlook()
+        self._configuration.update_cluster_disks()
         return True
 
     def record_peer_status(self, peer: str, progress: FollowerProgress, disk_status: DiskStatus) -> None:
@@ -53,7 +53,7 @@ class DiskMonitor:
         if disk_status is DiskStatus.PLENTY:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
         self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())
-        self._configuration.update_disk_outlook()
+        self._configuration.update_cluster_disks()
 
     def should_transfer_leadership(self, current_time: float) -> bool:
         """Return whether to transfer leadership to voters that have space and form a quorum without this node.
@@ -62,7 +62,7 @@ class DiskMonitor:
         """
         is_due = (
             self._context.space.disk_status
-            and self._configuration.outlook.has_quorum_without_leader
+            and self._configuration.cluster_disks.has_quorum_without_leader
             and current_time >= self._transfer_not_before
         )
         if is_due:

@@ -47,7 +47,7 @@ class Elections:
         self._is_leader_lost = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
         self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
-        self._is_pre_elected = False
+        self._has_won_pre_vote = False
         self._is_transfer = False
         self._save_retry_at = 0.0
 
@@ -79,7 +79,12 @@ class Elections:
     def extend_timeout(self, seconds: float) -> None:
         """Extend the election timeout after this node has stalled: the leader's heartbeats may still be unread."""
         raft, timings = self._raft, self._context.timings
-        if not self._is_leader_lost and not raft.is_successor and not self._is_pre_elected and raft.leader is not None:
+        if (
+            not self._is_leader_lost
+            and not raft.is_successor
+            and not self._has_won_pre_vote
+            and raft.leader is not None
+        ):
             raft.election_deadline = min(raft.election_deadline + seconds, now() + timings.election_seconds_max)
 
     @property
@@ -151,11 +156,11 @@ class Elections:
         elif raft.is_successor:
             self._is_transfer = True
         elif raft.election_deadline >= now():
-            self._is_pre_elected = False
+            self._has_won_pre_vote = False
         elif len(self._configuration.members.voters) == 1:
             pass
-        elif self._is_pre_elected:
-            self._is_pre_elected = False
+        elif self._has_won_pre_vote:
+            self._has_won_pre_vote = False
         else:
             self._start_pre_vote()
 
@@ -188,7 +193,7 @@ class Elections:
                 self._pre_votes.add(peer)
             if len(self._pre_votes) + 1 > len(members.voters) // 2:
                 self._pre_votes = None
-                self._is_pre_elected = True
+                self._has_won_pre_vote = True
                 self._raft.election_deadline = now() - 1
 
     def on_vote(self, peer: str, message: wire.Vote) -> None:
@@ -201,7 +206,7 @@ class Elections:
     def _cancel_pre_vote(self) -> None:
         """Cancel the pre-vote, so that late responses are ignored."""
         self._pre_votes = None
-        self._is_pre_elected = False
+        self._has_won_pre_vote = False
 
     # Voting
 
@@ -212,7 +217,7 @@ class Elections:
         if self._is_leader_fresh:
             reason = "a leader is active"
         elif message.term <= self._raft.term:
-            reason = "its term is old"
+            reason = "its term is stale"
         elif journal.acknowledged.is_missing:
             reason = "this node is missing acknowledged entries"
         elif (message.last_term, message.last_index) < (journal.last_term, journal.last_index):
@@ -231,7 +236,7 @@ class Elections:
 
         If both nodes are running a pre-vote, the one with the lower ID continues.
         """
-        is_in_pre_vote = self._pre_votes is not None or self._is_pre_elected
+        is_in_pre_vote = self._pre_votes is not None or self._has_won_pre_vote
         if (is_in_pre_vote and self._context.name < peer) or self._raft.is_successor:
             return
         self._cancel_pre_vote()

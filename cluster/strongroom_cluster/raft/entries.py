@@ -28,7 +28,7 @@ class _Pending(NamedTuple):
 class EntryPipeline:
     """Appends proposals, applies committed entries and notifies the proposers.
 
-    `pending` holds the unresolved proposals by index. `undecided` is the index of the latest proposal that was
+    `pending` holds the unresolved proposals by index. `abandoned_index` is the index of the latest proposal that was
     abandoned while it could not be committed.
     """
 
@@ -53,7 +53,7 @@ class EntryPipeline:
         self._reads = reads
         self._wake = wake
         self.pending: dict[int, _Pending] = {}
-        self.undecided = 0
+        self.abandoned_index = 0
 
     def append(self, data: bytes, on_settled: RestoreCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
@@ -70,12 +70,12 @@ class EntryPipeline:
         After a crash, a store ahead of its journal looks corrupt.
         """
         raft, journal, space = self._raft, self._context.journal, self._context.space
-        end = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLY_BATCH_ENTRIES)
-        if end > raft.applied_index and not space.may_try(DiskConsumer.STORE, now()):
+        last_index = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLY_BATCH_ENTRIES)
+        if last_index > raft.applied_index and not space.may_attempt_write(DiskConsumer.STORE, now()):
             return
-        first = raft.applied_index + 1
-        started_at = time.perf_counter() if end >= first else 0.0
-        for index in range(first, end + 1):
+        first_index = raft.applied_index + 1
+        started_at = time.perf_counter() if last_index >= first_index else 0.0
+        for index in range(first_index, last_index + 1):
             try:
                 term = self._apply_entry(index)
             except StoreFull:
@@ -84,8 +84,8 @@ class EntryPipeline:
             pending = self.pending.pop(index, None)
             if pending is not None:
                 pending.on_settled(index if pending.term == term else None)
-        if raft.applied_index >= first:
-            self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - started_at)
+        if raft.applied_index >= first_index:
+            self._record_apply_stats(raft.applied_index + 1 - first_index, time.perf_counter() - started_at)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
             self._disks.record_write_result(DiskConsumer.STORE, is_full=False)
         self._reads.complete_ready(raft.applied_index)

@@ -54,7 +54,7 @@ class EventSpec(NamedTuple):
     """An event's description, its minimum interval per peer, and its log level."""
 
     description: str
-    seconds: float = 0.0
+    interval_seconds: float = 0.0
     level: str = "info"
 
 
@@ -125,27 +125,29 @@ class RaftEventLogger:
     def __init__(self, node: str, now: Callable[[], float]) -> None:
         self._node = node
         self._now = now
-        self._last: dict[tuple[RaftEvent, str], float] = {}
+        self._last_logged_at: dict[tuple[RaftEvent, str], float] = {}
         self._suppressed_counts: dict[tuple[RaftEvent, str], int] = {}
 
     def log(self, event: RaftEvent, **fields: Any) -> None:
         """Log an event, unless it was recently logged for the same peer."""
-        entry = EVENTS[event]
-        if entry.seconds and not self._is_due(event, str(fields.get("peer", "")), entry.seconds, fields):
+        spec = EVENTS[event]
+        if spec.interval_seconds and not self._is_due(
+            event, str(fields.get("peer", "")), spec.interval_seconds, fields
+        ):
             return
         if event in {RaftEvent.ELECTED, RaftEvent.FOLLOWING_LEADER}:
-            for key in [key for key in self._last if key[0] in _FAILOVER_EVENTS]:
-                del self._last[key]
+            for key in [key for key in self._last_logged_at if key[0] in _FAILOVER_EVENTS]:
+                del self._last_logged_at[key]
                 self._suppressed_counts.pop(key, None)
-        getattr(_log, entry.level)(event.value, node=self._node, **fields)
+        getattr(_log, spec.level)(event.value, node=self._node, **fields)
 
     def _is_due(self, event: RaftEvent, peer: str, seconds: float, fields: dict[str, Any]) -> bool:
         key, current_time = (event, peer), self._now()
-        last = self._last.get(key)
-        if last is not None and current_time - last < seconds:
+        last_logged_at = self._last_logged_at.get(key)
+        if last_logged_at is not None and current_time - last_logged_at < seconds:
             self._suppressed_counts[key] = self._suppressed_counts.get(key, 0) + 1
             return False
-        self._last[key] = current_time
+        self._last_logged_at[key] = current_time
         suppressed_count = self._suppressed_counts.pop(key, 0)
         if suppressed_count:
             fields["suppressed"] = suppressed_count

@@ -28,9 +28,9 @@ class JournalWriter:
         if batch is None:
             return
         self._context.stats.sync_entries.observe(len(batch.steps))
-        started_at, before = now(), self._synced_at
+        started_at, previous_sync_at = now(), self._synced_at
         self._synced_at = started_at
-        if not self._context.sync_speed.is_slow and started_at - before < SYNC_IDLE_SECONDS:
+        if not self._context.sync_speed.is_slow and started_at - previous_sync_at < SYNC_IDLE_SECONDS:
             try:
                 self._record_sync_duration(_write_timed(self._context.journal, batch))
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown

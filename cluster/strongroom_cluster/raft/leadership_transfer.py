@@ -26,14 +26,14 @@ class LeadershipTransfer:
             raise ProposalRejected("this node is not the leader")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
-        # A leader that is short of disk space needs a successor with plenty.
+        # A leader that is short of disk space needs a successor that is not.
         worst_status = DiskStatus.LOW if self._context.space.disk_status is DiskStatus.PLENTY else DiskStatus.PLENTY
         eligible = sorted(
             name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_status
         )
         candidates = [name for name in eligible if target in {None, name}]
         if not candidates:
-            raise ProposalRejected("no voter is connected that could take over and has space")
+            raise ProposalRejected("no connected voter with free disk space can take over")
         successor = max(candidates, key=lambda name: voters[name].acked)
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor

@@ -209,7 +209,7 @@ class RaftLog(NotifyingLog):
         if self._tick_handle is not None:
             self._tick_handle.cancel()
         await self._writer.finish()
-        self._proposals.fail_all(ProposalTimedOut, "the node stops")
+        self._proposals.fail_all(ProposalTimedOut, "the node is stopping")
         self.core.withdraw()
         self._notifier.set_state(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
 
@@ -258,7 +258,7 @@ class RaftLog(NotifyingLog):
             return not self.core.raft.is_leader
         self._publish_state()
         deadline = now() + self._timings.transfer_seconds_max
-        while self.core.raft.is_leader and now() < deadline and self.core.failure is None:  # noqa: ASYNC110  -- ticks drive it
+        while self.core.raft.is_leader and now() < deadline and self.core.failure is None:  # noqa: ASYNC110  -- polls once per tick
             await asyncio.sleep(self._timings.tick_seconds)
         return not self.core.raft.is_leader
 

@@ -228,9 +228,9 @@ def _require_entry_sequence(message: AppendEntries) -> None:
     for data, entry_index, entry_term in message.entries:
         index += 1
         if entry_index != index or not term <= entry_term <= message.term:
-            raise MessageInvalid("entries do not follow each other")
+            raise MessageInvalid("entries are not consecutive, or have invalid terms")
         if data[0] not in _KINDS:
             raise MessageInvalid("an entry has an unknown type")
         if data[0] == KIND_RESTORE and len(data) != 1 + STAGE_ID_BYTES:
-            raise MessageInvalid("a restore names no usable stage")
+            raise MessageInvalid("a restore entry has an invalid stage ID")
         term = entry_term

@@ -112,16 +112,16 @@ class FollowerProgress:
         while self._sent and self._sent[0][0] <= self.acked:
             self._sent_bytes -= self._sent.popleft()[1]
 
-    def on_rejected(self, next_index: int, requested_round: int, current_round: int) -> bool:
+    def on_rejected(self, next_index: int, rejected_round: int, current_round: int) -> bool:
         """Handle a failed consistency check. Return True if it is not stale and replication restarts.
 
         A rejection is stale if its message was sent before the last restart. A rejection that requests acknowledged
         entries is also stale, unless its message is newer than the last accepted one. In that case the follower has
         lost entries, and `acked` is lowered.
         """
-        if requested_round < self.probe_round or next_index >= self.next_index:
+        if rejected_round < self.probe_round or next_index >= self.next_index:
             return False
-        if next_index <= self.acked and requested_round > self.accepted_round:
+        if next_index <= self.acked and rejected_round > self.accepted_round:
             self.acked = next_index - 1
         elif self.next_index <= self.acked + 1:
             return False

@@ -373,8 +373,8 @@ def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_rec
     elif is_sole_voter:
         raise LogDiverged(
             f"the journal ends at {end.last_index}, but {acknowledged.watermark.last_index} was acknowledged, and"
-            " no other node has the rest: restore the journal's files or a snapshot; to continue without it, name this"
-            " node in peers.json"
+            " no other node has the missing entries: restore the journal's files or a snapshot; to accept the loss,"
+            " name this node in peers.json"
         )
     else:
         _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **indexes)
@@ -396,9 +396,9 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
     with ExitStack() as undo:
         backend = LMDBBackend(directory.live)
         undo.callback(backend.close)
-        applied = StateMachine(backend).applied_index
-        trusted = applied if source is StoreSource.LIVE else 0
-        journal = RaftFileJournal(directory, trusted_index=trusted, rewrite=not was_clean)
+        applied_index = StateMachine(backend).applied_index
+        trusted_index = applied_index if source is StoreSource.LIVE else 0
+        journal = RaftFileJournal(directory, trusted_index=trusted_index, rewrite=not was_clean)
         undo.callback(journal.close)
         directory.write_marker(is_clean=False)
         undo.pop_all()

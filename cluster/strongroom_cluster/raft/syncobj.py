@@ -161,14 +161,14 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     term: int
     commit_index: int  # the highest index that this node knows to be committed
     applied_index: int
-    opening_index: int  # the no-op entry that starts this node's latest term as leader
+    noop_index: int  # the no-op entry that starts this node's latest term as leader
     election_deadline: float  # when the election timeout elapses
     is_successor: bool  # whether the leader has sent this node TimeoutNow
 
     _SyncObj__raftCurrentTerm = _alias_attribute("term")
     _SyncObj__raftCommitIndex = _alias_attribute("commit_index")
     _SyncObj__raftLastApplied = _alias_attribute("applied_index")
-    _SyncObj__noopIDx = _alias_attribute("opening_index")
+    _SyncObj__noopIDx = _alias_attribute("noop_index")
     _SyncObj__raftElectionDeadline = _alias_attribute("election_deadline")
     _SyncObj__transferInProgress = _alias_attribute("is_successor")
 
@@ -197,7 +197,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         super().__init__(Node(context.name), [], conf, transport=TransportAdapter(callbacks), nodeClass=Node)
         require_private_names(instance=self)
         self.applied_index = context.machine.applied_index
-        self.opening_index = 0
+        self.noop_index = 0
 
     def _on_state_changed(self, old: int, new: int) -> None:
         self.is_leader = new == LEADER
@@ -219,7 +219,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     @property
     def is_established_leader(self) -> bool:
         """Return whether this node is leader and has applied all entries from earlier terms."""
-        return self.is_leader and 0 < self.opening_index <= self.applied_index
+        return self.is_leader and 0 < self.noop_index <= self.applied_index
 
     def _node(self, name: str) -> Node:
         """Return pysyncobj's object for a node ID."""
@@ -398,13 +398,13 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Do nothing: complete configurations are read from the journal."""
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> NoReturn:  # noqa: N802, N803, ARG002
-        raise LibraryIncompatible("the library was to load a dump")
+        raise LibraryIncompatible("pysyncobj unexpectedly tried to load a dump")
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> NoReturn:  # noqa: N802, ARG002
-        raise LibraryIncompatible("the library was to apply a command")
+        raise LibraryIncompatible("pysyncobj unexpectedly tried to apply a command")
 
     def _SyncObj__doChangeCluster(self, request: object, reverse: bool = False) -> NoReturn:  # noqa: N802, ARG002
-        raise LibraryIncompatible("the library was to change the members")
+        raise LibraryIncompatible("pysyncobj unexpectedly tried to change the membership")
 
     def _SyncObj__changeCluster(self, request: object) -> NoReturn:  # noqa: N802, ARG002
-        raise LibraryIncompatible("the library was to change the members")
+        raise LibraryIncompatible("pysyncobj unexpectedly tried to change the membership")

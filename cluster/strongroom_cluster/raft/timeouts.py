@@ -48,7 +48,7 @@ class RaftTimings:
             raise ValueError("the quorum timeout must be between two heartbeats and the election minimum")
         timeouts = (self.connect_seconds_max, self.reconnect_seconds, self.transfer_seconds_max)
         if min(timeouts) <= 0 or min(self.commit_seconds_max, self.read_seconds_max) < self.election_seconds_max:
-            raise ValueError("waits must be positive, and clients must wait for one election at least")
+            raise ValueError("timeouts must be positive, and client timeouts must cover at least one election")
 
     def compute_lost_leader_delay(self, fraction: float) -> float:
         """Return the delay before campaigning after the leader disconnects. `fraction` is random jitter."""

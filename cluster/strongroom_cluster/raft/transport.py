@@ -91,7 +91,7 @@ class MTLSTransport:
         self.name = name
         self.traffic: dict[str, PeerTraffic] = {} if traffic is None else traffic
         self.is_silent = False
-        """Whether a drill has this node drop all messages, in both directions, while its connections stay open."""
+        """Whether a drill makes this node drop all messages, in both directions, while its connections stay open."""
         self._timings = timings
         self.rejection_log = RejectionLog()
         self._addresses: dict[str, str] = {}
@@ -186,7 +186,7 @@ class MTLSTransport:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
                         self.rejection_log.report_rejection(str(error), peer)
                     elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
-                        self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no answer")
+                        self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no response")
             await asyncio.sleep(redial_seconds)
 
     def _is_connected(self, peer: str) -> bool:
@@ -212,7 +212,7 @@ class MTLSTransport:
             link.abort()
             return
         if self._is_non_member(peer):
-            self.rejection_log.report_rejection("no member of this cluster", peer)
+            self.rejection_log.report_rejection("not a member of this cluster", peer)
             link.send_and_close(NotMember())
             return
         previous_link = self._links.get(peer)
@@ -231,11 +231,11 @@ class MTLSTransport:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open.add(link)
         if self._is_non_member(link.peer):
-            self.rejection_log.report_rejection("no member of this cluster", link.peer)
+            self.rejection_log.report_rejection("not a member of this cluster", link.peer)
             link.send(GREETING)
             link.send_and_close(NotMember())
         elif sum(other.peer == link.peer for other in self._open) > LINKS_PER_PEER_MAX:
-            self.rejection_log.report_rejection("too many connections of one node", link.peer)
+            self.rejection_log.report_rejection("too many connections from one node", link.peer)
             link.abort()
         else:
             return True
@@ -251,7 +251,7 @@ class MTLSTransport:
         """Send `NotMember` to non-members and close their connections. Call when there is a leader again."""
         for peer, link in list(self._links.items()):
             if not link.is_closed and self._is_non_member(peer):
-                self.rejection_log.report_rejection("no member of this cluster", peer)
+                self.rejection_log.report_rejection("not a member of this cluster", peer)
                 link.send_and_close(NotMember())
 
     def unregister_link(self, link: "_Link") -> None:
@@ -379,7 +379,7 @@ class _Link(asyncio.Protocol):
             self._has_greeted = True
             self._owner.register_link(self)
         else:
-            raise MessageInvalid("the other side speaks another protocol or version")
+            raise MessageInvalid("the peer uses an unsupported protocol or version")
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- the cause does not matter
         """Notify the transport that owns this link."""
@@ -389,8 +389,8 @@ class _Link(asyncio.Protocol):
 
 def _set_socket_options(transport: asyncio.Transport) -> None:
     """Disable Nagle's algorithm, and detect a dead peer in seconds instead of 15 minutes."""
-    handle = transport.get_extra_info("socket")
-    if handle is not None:
-        handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
-        handle.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    transport_socket = transport.get_extra_info("socket")
+    if transport_socket is not None:
+        transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
+        transport_socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -38,16 +38,16 @@ STAGED_DIRECTORY: Final = "staged"
 INTENT: Final = "restoring"
 _CHECKPOINT: Final = "checkpoint"
 _LIVE: Final = "live"
-_RECEIVED: Final = "received"
-BUILT: Final = "built"
-UPLOAD: Final = "upload"
+_RECEIVED: Final = "received"  # the draft that the leader is sending
+BUILT: Final = "built"  # the draft that is unpacked from an archive
+UPLOAD: Final = "upload"  # the file of an uploaded archive
 
 # Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
 SPARE_BYTES: Final = 1 << 30
 # Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
 _SYNC_INTERVAL_BYTES: Final = 16 << 20
 
-_APPLIED: Final = Struct(">QQ")
+_APPLIED_POSITION: Final = Struct(">QQ")
 StoredCallback = Callable[[BaseException | None], None]
 
 
@@ -141,8 +141,8 @@ class StageDraft:
         (file.parent / "lock.mdb").unlink(missing_ok=True)
         require_space(self.directory, file.stat().st_size)
         copy_file(file, self.directory / _LIVE / DATA_FILE)
-        for part in (_CHECKPOINT, _LIVE):
-            sync_directory(self.directory / part)
+        for subdirectory in (_CHECKPOINT, _LIVE):
+            sync_directory(self.directory / subdirectory)
         sync_directory(self.directory)
 
     def discard(self) -> None:
@@ -160,12 +160,12 @@ class FileStagedStates:
         self.directory.mkdir(mode=0o700, exist_ok=True)
         self._backend = backend
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="stage")
-        self._staged_ids = {bytes.fromhex(path.name) for path in self.directory.iterdir() if _is_id(path.name)}
-        self._open: dict[bytes, _SharedStore] = {}
+        self._staged_ids = {bytes.fromhex(path.name) for path in self.directory.iterdir() if _is_stage_id(path.name)}
+        self._open_stores: dict[bytes, _SharedStore] = {}
 
     def close(self) -> None:
         """Close the open states and wait for the background thread to finish."""
-        for shared in list(self._open.values()):
+        for shared in list(self._open_stores.values()):
             shared.close()
         self._executor.shutdown(wait=True)
 
@@ -181,9 +181,9 @@ class FileStagedStates:
 
     def open(self, stage: bytes) -> SnapshotStreamReader:
         """Open a staged state for sending to a peer."""
-        shared = self._open.get(stage)
+        shared = self._open_stores.get(stage)
         if shared is None:
-            shared = self._open[stage] = _SharedStore(
+            shared = self._open_stores[stage] = _SharedStore(
                 self.directory / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
             )
         return SnapshotStreamReader(shared.open_read_view(), 0, 0, SNAPSHOT_WINDOW_BYTES)
@@ -209,30 +209,30 @@ class FileStagedStates:
         """
         self._close_stage(stage)
         source = self.directory / stage.hex()
-        for part in (_CHECKPOINT, _LIVE):
-            write_restore_metadata(source / part, self._backend, index, term)
+        for subdirectory in (_CHECKPOINT, _LIVE):
+            write_restore_metadata(source / subdirectory, self._backend, index, term)
         write_intent(self._store_directory / INTENT, index)
         target = self._store_directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
         (source / _CHECKPOINT).rename(target)
         sync_directory(self._store_directory)
-        retired = self._backend.replace_with(source / _LIVE / DATA_FILE)
+        old_file = self._backend.replace_with(source / _LIVE / DATA_FILE)
         (self._store_directory / INTENT).unlink()
         sync_directory(self._store_directory)
         self._staged_ids.discard(stage)
-        self._executor.submit(_delete_replaced_files, self._store_directory, source, retired, index)
+        self._executor.submit(_delete_replaced_files, self._store_directory, source, old_file, index)
 
     def _close_stage(self, stage: bytes) -> None:
-        shared = self._open.get(stage)
+        shared = self._open_stores.get(stage)
         if shared is not None:
             shared.close()
 
     def _on_stage_closed(self, stage: bytes) -> None:
-        self._open.pop(stage, None)
+        self._open_stores.pop(stage, None)
 
 
 class _SharedStore:
-    """A staged store shared by several readers, because LMDB opens a file once per process. `closed` is called once."""
+    """A staged store shared by several readers, because LMDB opens a file once per process. `on_close` runs once."""
 
     def __init__(self, directory: Path, on_close: Callable[[], None]) -> None:
         self._store = LMDBBackend(directory, read_only=True)
@@ -329,17 +329,17 @@ def _notify_when_done(future: Future[None], on_stored: StoredCallback) -> None:
     asyncio.wrap_future(future).add_done_callback(lambda finished: on_stored(finished.exception()))
 
 
-def write_restore_metadata(directory: Path, before: Backend, index: int, term: int) -> None:
+def write_restore_metadata(directory: Path, current_store: Backend, index: int, term: int) -> None:
     """Write the applied index, the configuration and new generation counters to a staged store. Idempotent."""
     # Sync each transaction: after a power failure, the presence of the index implies that the entire tree was written.
     store = LMDBBackend(directory, is_durable=True)
     try:
-        applied = _APPLIED.pack(index, term)
+        applied = _APPLIED_POSITION.pack(index, term)
         if store.get(APPLIED_KEY) != applied:
-            changes: list[Change] = [(APPLIED_KEY, applied), (MEMBERS_KEY, before.get(MEMBERS_KEY))]
+            changes: list[Change] = [(APPLIED_KEY, applied), (MEMBERS_KEY, current_store.get(MEMBERS_KEY))]
             names = {GENERATION_PREFIX + name for name in GENERATION_CLASSES.values()}
-            for key in sorted(names | _list_generation_keys(before) | _list_generation_keys(store)):
-                records = (before.get(key), store.get(key))
+            for key in sorted(names | _list_generation_keys(current_store) | _list_generation_keys(store)):
+                records = (current_store.get(key), store.get(key))
                 counts = [0 if record is None else INDEX.unpack(record)[0] for record in records]
                 changes.append((key, INDEX.pack(max(counts) + 1)))
             store.apply(changes)
@@ -357,14 +357,14 @@ def _list_generation_keys(backend: Backend) -> set[bytes]:
     return keys
 
 
-def _delete_replaced_files(directory: Path, source: Path, retired: Path, index: int) -> None:
+def _delete_replaced_files(directory: Path, source: Path, old_file: Path, index: int) -> None:
     """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
-    retired.unlink(missing_ok=True)
+    old_file.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)
     for checkpoint_index, path in list_checkpoints(directory).items():
         if checkpoint_index < index:
             shutil.rmtree(path, ignore_errors=True)
 
 
-def _is_id(name: str) -> bool:
+def _is_stage_id(name: str) -> bool:
     return len(name) == 32 and all(character in "0123456789abcdef" for character in name)

@@ -15,7 +15,7 @@ from strongroom_cluster.errors import ClusterError
 
 MAGIC: Final = b"STRGSNAP"
 VERSION: Final = 1
-_HEAD: Final = Struct(">8sIQQ")
+_HEADER: Final = Struct(">8sIQQ")
 _LENGTH: Final = Struct(">I")
 BLOCK_BYTES: Final = 256 << 10
 # A full block plus the largest record and its envelope.
@@ -44,9 +44,9 @@ class ReadView(Protocol):
 def stream_snapshot(items: Iterator[tuple[bytes, bytes]], index: int, term: int) -> Iterator[bytes]:
     """Yield the snapshot stream of a store at (index, term), in chunks of about one block."""
     digest = hashlib.sha256()
-    head = _HEAD.pack(MAGIC, VERSION, index, term)
-    digest.update(head)
-    yield head
+    header = _HEADER.pack(MAGIC, VERSION, index, term)
+    digest.update(header)
+    yield header
     keys_and_records: list[bytes] = []
     size = 0
     for key, record in items:
@@ -73,30 +73,32 @@ class StreamSizeCounter:
     """Computes the length of a snapshot stream without producing it."""
 
     def __init__(self) -> None:
-        self.size = _HEAD.size
-        self._parts = 0
-        self._payload = 0
-        self._packed = 0
+        self.size = _HEADER.size
+        self._item_count = 0
+        self._payload_bytes = 0
+        self._packed_bytes = 0
 
     def add(self, key: bytes, record: bytes) -> None:
         """Count the next record."""
         key_bytes, record_bytes = len(key), len(record)
-        self._payload += key_bytes + record_bytes
-        self._packed += key_bytes + record_bytes + _measure_bin_header(key_bytes) + _measure_bin_header(record_bytes)
-        self._parts += 2
-        if self._payload >= BLOCK_BYTES:
+        self._payload_bytes += key_bytes + record_bytes
+        self._packed_bytes += (
+            key_bytes + record_bytes + _measure_bin_header(key_bytes) + _measure_bin_header(record_bytes)
+        )
+        self._item_count += 2
+        if self._payload_bytes >= BLOCK_BYTES:
             self._close_block()
 
     def total(self) -> int:
         """Return the stream's length. Call after all records have been added."""
-        if self._parts:
+        if self._item_count:
             self._close_block()
         return self.size + _LENGTH.size + hashlib.sha256().digest_size
 
     def _close_block(self) -> None:
-        header_bytes = 1 if self._parts < 1 << 4 else 3 if self._parts < 1 << 16 else 5
-        self.size += _LENGTH.size + header_bytes + self._packed
-        self._parts = self._payload = self._packed = 0
+        header_bytes = 1 if self._item_count < 1 << 4 else 3 if self._item_count < 1 << 16 else 5
+        self.size += _LENGTH.size + header_bytes + self._packed_bytes
+        self._item_count = self._payload_bytes = self._packed_bytes = 0
 
 
 def _measure_bin_header(size: int) -> int:
@@ -122,12 +124,12 @@ class SnapshotParser:
         buffer = self._buffer
         buffer += data
         if self.index < 0:
-            if len(buffer) < _HEAD.size:
+            if len(buffer) < _HEADER.size:
                 return []
-            magic, version, self.index, self.term = _HEAD.unpack_from(buffer)
+            magic, version, self.index, self.term = _HEADER.unpack_from(buffer)
             if magic != MAGIC or version != VERSION:
-                raise SnapshotInvalid(f"this is no snapshot of version {VERSION}")
-            self._consume_bytes(_HEAD.size)
+                raise SnapshotInvalid(f"this is not a snapshot of version {VERSION}")
+            self._consume_bytes(_HEADER.size)
         records: list[tuple[bytes, bytes]] = []
         while len(buffer) >= _LENGTH.size and not self.is_complete:
             size = _LENGTH.unpack_from(buffer)[0]
@@ -141,7 +143,7 @@ class SnapshotParser:
             records += self._decode_records(bytes(buffer[_LENGTH.size : _LENGTH.size + size]))
             self._consume_bytes(_LENGTH.size + size)
         if self.is_complete and buffer:
-            raise SnapshotInvalid("something follows the end")
+            raise SnapshotInvalid("unexpected data after the end of the snapshot")
         return records
 
     def _finish(self) -> None:
@@ -149,7 +151,7 @@ class SnapshotParser:
         if len(self._buffer) >= end:
             self._consume_bytes(_LENGTH.size)
             if bytes(self._buffer[: self._digest.digest_size]) != self._digest.digest():
-                raise SnapshotInvalid("the hash is wrong")
+                raise SnapshotInvalid("the checksum does not match")
             del self._buffer[: self._digest.digest_size]
             self.is_complete = True
 
@@ -167,7 +169,7 @@ class SnapshotParser:
             or len(keys_and_records) % 2
             or not all(type(part) is bytes and part for part in keys_and_records)
         ):
-            raise SnapshotInvalid("a block has a wrong shape")
+            raise SnapshotInvalid("a block is malformed")
         records = list(zip(keys_and_records[::2], keys_and_records[1::2], strict=True))
         for key, _ in records:
             if key <= self._last_key:

@@ -17,10 +17,10 @@ STALL_SECONDS_MAX: Final = 5.0
 """The longest stall through which a node keeps its role. Requests wait this long for an active node anyway."""
 
 BEAT_INTERVAL_SECONDS: Final = 0.05
-"""How often the event loop shows that it runs, and how often a notice is repeated: Raft's heartbeat interval."""
+"""The interval of the event loop's heartbeat to its reporter, and of repeated notices: Raft's heartbeat interval."""
 
 STALL_SECONDS_MIN: Final = 2 * BEAT_INTERVAL_SECONDS
-"""The age of the last beat at which notices start: a third of the shortest election timeout."""
+"""The age of the last heartbeat at which notices start: a third of the shortest election timeout."""
 
 
 def is_tolerated_stall(silence_seconds: float) -> bool:

@@ -1,4 +1,4 @@
-"""The memory in which a node's event loop shows its stall reporter that it runs."""
+"""The shared memory through which a node's event loop sends heartbeats to its stall reporter."""
 
 import mmap
 import os
@@ -8,12 +8,12 @@ from typing import Final, Self
 from strongroom_storage.memory_file import create_memory_file
 
 _SIZE_BYTES: Final = 16  # two aligned words, each read and written in one instruction
-_TIME: Final = 0
-_TERM: Final = 1
+_TIME_WORD: Final = 0
+_TERM_WORD: Final = 1
 
 
 class Pulse:
-    """The time and the term of the last beat, shared between two processes through `descriptor`."""
+    """The time and the term of the event loop's last heartbeat, shared between two processes through `descriptor`."""
 
     def __init__(self, descriptor: int) -> None:
         self.descriptor = descriptor
@@ -22,7 +22,7 @@ class Pulse:
 
     @classmethod
     def create(cls) -> Self:
-        """Create a pulse without a beat. Raises OSError."""
+        """Create the shared memory, with no heartbeat recorded yet. Raises OSError."""
         descriptor = create_memory_file()
         try:
             os.ftruncate(descriptor, _SIZE_BYTES)
@@ -33,18 +33,18 @@ class Pulse:
 
     @property
     def term(self) -> int:
-        """Return the term of the last beat, or 0 if the node had no role to keep."""
-        return self._words[_TERM]
+        """Return the term of the last heartbeat, or 0 if the node neither led nor followed a leader."""
+        return self._words[_TERM_WORD]
 
     @property
     def silence_seconds(self) -> float:
-        """Return the time since the last beat. All processes of a machine share the monotonic clock."""
-        return (time.monotonic_ns() - self._words[_TIME]) / 1e9
+        """Return the time since the last heartbeat. All processes of a machine share the monotonic clock."""
+        return (time.monotonic_ns() - self._words[_TIME_WORD]) / 1e9
 
     def beat(self, term: int) -> None:
-        """Record that the event loop is running now."""
-        self._words[_TIME] = time.monotonic_ns()
-        self._words[_TERM] = term
+        """Record a heartbeat: the event loop is running now."""
+        self._words[_TIME_WORD] = time.monotonic_ns()
+        self._words[_TERM_WORD] = term
 
     def close(self) -> None:
         """Release the memory."""

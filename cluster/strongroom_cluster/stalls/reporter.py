@@ -5,7 +5,7 @@ two inherited file descriptors: the node's `Pulse`, and the node's `/proc/self/s
 standard input, and exits when that is closed. A node may start a reporter of a newer version after a package upgrade,
 so this interface must stay compatible.
 
-Import little here: every node of a cluster has this process.
+Keep imports to a minimum: every node of a cluster has this process.
 """
 
 import json
@@ -47,18 +47,20 @@ def encode_settings(credentials: NodeCredentials, addresses: Collection[str]) ->
     return json.dumps(settings).encode() + b"\n"
 
 
-def is_paused(status: int) -> bool:
-    """Return whether a signal or a debugger has stopped the process whose `stat` file is open as `status`."""
-    state = os.pread(status, 512, 0).rpartition(b") ")[2][:1]  # the command name before it may contain anything
+def is_paused(stat_descriptor: int) -> bool:
+    """Return whether a signal or a debugger has stopped the process with this open `/proc/<pid>/stat` file."""
+    state = os.pread(stat_descriptor, 512, 0).rpartition(b") ")[2][
+        :1
+    ]  # the command name before it may contain anything
     return state in {b"T", b"t"}
 
 
 class StallReporter:
     """Sends notices to peers, on one thread for each, so that an unreachable peer delays no other."""
 
-    def __init__(self, pulse: Pulse, status: int, credentials: NodeCredentials) -> None:
+    def __init__(self, pulse: Pulse, stat_descriptor: int, credentials: NodeCredentials) -> None:
         self._pulse = pulse
-        self._status = status
+        self._stat_descriptor = stat_descriptor
         self._context = create_tls_context(credentials, is_server=False, protocols=(PROTOCOL, _FALLBACK_PROTOCOL))
 
     def report_to(self, address: str) -> None:
@@ -74,7 +76,7 @@ class StallReporter:
             time.sleep(delay)
 
     def _connect(self, address: str) -> ssl.SSLSocket:
-        """Connect to a node of this cluster. Which one it is does not matter, because a notice is no secret."""
+        """Connect to a node of this cluster. Which one it is does not matter, because a notice is not secret."""
         host, _, port = address.rpartition(":")
         with socket.create_connection((host.strip("[]"), int(port)), SOCKET_TIMEOUT_SECONDS) as tcp_socket:
             tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -87,28 +89,28 @@ class StallReporter:
 
     def _send_notices(self, connection: ssl.SSLSocket) -> None:
         """Send notices whenever they are due, until the peer closes the connection."""
-        closed = select.poll()
-        closed.register(connection, select.POLLIN)
+        close_poller = select.poll()
+        close_poller.register(connection, select.POLLIN)
         while True:
             silence_seconds = self._pulse.silence_seconds
             term = self._pulse.term
-            if term and is_tolerated_stall(silence_seconds) and not is_paused(self._status):
+            if term and is_tolerated_stall(silence_seconds) and not is_paused(self._stat_descriptor):
                 connection.sendall(NOTICE.pack(term))
-            if closed.poll(compute_check_delay(silence_seconds) * 1000):
+            if close_poller.poll(compute_check_delay(silence_seconds) * 1000):
                 return
 
 
-def main(pulse: int, status: int) -> None:
+def main(pulse_descriptor: int, stat_descriptor: int) -> None:
     """Run a reporter until its node closes standard input or exits."""
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)  # signals often reach all processes of a service at once
+    for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(signal_number, signal.SIG_IGN)  # signals often reach all processes of a service at once
     process_memory.disable_core_dumps()
     with suppress(process_memory.MemoryLockFailed):  # it succeeds wherever it does for the node
         process_memory.lock_memory()
     settings = json.loads(sys.stdin.buffer.readline())
     key = SecretBytes(settings["key"].encode())
     credentials = NodeCredentials(settings["certificate"].encode(), key, settings["trusted"].encode())
-    reporter = StallReporter(Pulse(pulse), status, credentials)
+    reporter = StallReporter(Pulse(pulse_descriptor), stat_descriptor, credentials)
     for address in settings["addresses"]:
         threading.Thread(target=reporter.report_to, args=(address,), daemon=True).start()
     sys.stdin.buffer.read()

@@ -1,4 +1,4 @@
-"""The event loop's side of stall reporting: beat the pulse, and keep a reporter running while there are peers."""
+"""The event loop's side of stall reporting: record heartbeats, and keep a reporter running while there are peers."""
 
 import asyncio
 import os
@@ -29,7 +29,7 @@ class StallParticipant(Protocol):
 
     @property
     def stall_term(self) -> int:
-        """Return the term in which this node has a role to keep through a stall, or 0."""
+        """Return the term in which this node leads or follows a leader, or 0."""
         ...
 
     @property
@@ -64,14 +64,14 @@ class ReporterSupervisor:
 
     def start(self) -> None:
         """Start supervising."""
-        self._check()
+        self._check_reporter()
 
     def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs, from the next check on."""
         self._credentials = credentials
 
     def beat(self) -> None:
-        """Show the reporter that the event loop runs. Call it when the role changes, since a stall may follow."""
+        """Send the reporter a heartbeat. Also call this when the role changes, since a stall may follow."""
         if self._pulse is not None:
             self._pulse.beat(0 if self.is_silent else self._participant.stall_term)
 
@@ -81,7 +81,7 @@ class ReporterSupervisor:
             self._check_handle.cancel()
         self._stop_reporter()
 
-    def _check(self) -> None:
+    def _check_reporter(self) -> None:
         delay = CHECK_INTERVAL_SECONDS
         try:
             self._update_reporter()
@@ -89,11 +89,11 @@ class ReporterSupervisor:
             self._stop_reporter()
             delay = RESTART_DELAY_SECONDS
             _log.warning("stall reporter failed; a stall can cause an election until it restarts", reason=str(error))
-        self._check_handle = asyncio.get_running_loop().call_later(delay, self._check)
+        self._check_handle = asyncio.get_running_loop().call_later(delay, self._check_reporter)
 
     def _update_reporter(self) -> None:
         if self._process is not None and self._process.poll() is not None:
-            raise ChildProcessError(f"it exited with status {self._process.returncode}")
+            raise ChildProcessError(f"the reporter exited with status {self._process.returncode}")
         addresses = frozenset(self._participant.peer_addresses)
         if (self._credentials, addresses) != self._settings:
             self._stop_reporter()
@@ -105,12 +105,12 @@ class ReporterSupervisor:
         self._pulse = Pulse.create()
         with ExitStack() as stack:
             # Opened here, because `hidepid` hides a process without core dumps from its own children too.
-            status = os.open("/proc/self/stat", os.O_RDONLY)
-            stack.callback(os.close, status)
+            stat_descriptor = os.open("/proc/self/stat", os.O_RDONLY)
+            stack.callback(os.close, stat_descriptor)
             # Not a pipe, which other processes of this user could open through /proc while the reporter starts.
             self._input, child_socket = socket.socketpair()
             stack.enter_context(child_socket)
-            inherited = (self._pulse.descriptor, status)
+            inherited = (self._pulse.descriptor, stat_descriptor)
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
                 (sys.executable, "-P", "-m", reporter.__name__, *map(str, inherited)),
                 stdin=child_socket.fileno(),

@@ -1,4 +1,4 @@
-"""A timeout that a stall of this process does not use up."""
+"""A timeout that does not count the time in which this process's event loop is stalled."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,7 +8,7 @@ STEP_SECONDS: Final = 0.5
 
 
 class SteppedTimer:
-    """Calls `on_timeout` after `seconds`, of which a stall of the event loop uses up at most one step.
+    """Calls `on_timeout` after `seconds`, of which a stall of the event loop counts as at most one step.
 
     A plain timer would fire after a stall before the response is read. Closing the leader's database session for that
     could cause a failover, and failing the readiness probe could remove a healthy node from its load balancer.

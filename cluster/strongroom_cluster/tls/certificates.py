@@ -113,7 +113,7 @@ def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str
     """
     peer_format = protocols.get(tls.selected_alpn_protocol() or "")
     if peer_format is None:
-        raise CertificateInvalid("the other side speaks another protocol or version")
+        raise CertificateInvalid("the peer uses an unsupported protocol or version")
     certificate = tls.getpeercert() or {}
     names = certificate.get("subjectAltName", ())
     match names:

@@ -7,7 +7,7 @@ import structlog
 
 _log = structlog.get_logger("strongroom.transport")
 
-LOGGED_MAX: Final = 10
+LOGGED_PER_WINDOW_MAX: Final = 10
 WINDOW_SECONDS: Final = 10.0
 
 
@@ -27,7 +27,7 @@ class RejectionLog:
             self._window_started_at = now
             self._logged = 0
         self._logged += 1
-        return self._logged <= LOGGED_MAX
+        return self._logged <= LOGGED_PER_WINDOW_MAX
 
     def report_rejection(self, reason: str, remote_address: str) -> None:
         """Count a rejection and log it unless the rate limit is exceeded."""

@@ -83,7 +83,7 @@ class RequestDispatcher:
         finally:
             CURRENT_WRITES.reset(reset_token)
             request.has_effect = request.has_effect or not writes.has_no_effect
-        if writes.basis is not None:
+        if writes.last_seen_write is not None:
             await writes.wait_for_seen_writes()
         return response
 

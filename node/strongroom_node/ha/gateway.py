@@ -224,7 +224,7 @@ class Gateway:
         finally:
             CURRENT_WRITES.reset(context_token)
             request.has_effect = request.has_effect or not request_writes.has_no_effect
-        if active_term or request_writes.basis is not None:
+        if active_term or request_writes.last_seen_write is not None:
             await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
         if self._log.era != request_writes.era and not _can_skip_leadership_check(request, request_writes):
             # The request was authorized against one state and its response was read from another.
@@ -248,7 +248,7 @@ class Gateway:
         deadline: float,
     ) -> None:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
-        if request_writes.basis is not None:
+        if request_writes.last_seen_write is not None:
             await request_writes.wait_for_seen_writes()
         if active_term and not _can_skip_leadership_check(request, request_writes):
             await self._confirm_leadership(request, active_term, confirmation, deadline)

@@ -25,11 +25,11 @@ from strongroom_storage.files import has_space_for, sync_directory
 
 DATA_FILE: Final = "data.mdb"
 LOCK_FILE: Final = "lock.mdb"
-_REPLACED_FILE: Final = "retired-"
+_REPLACED_FILE_PREFIX: Final = "retired-"
 
 # How much a `LMDBReadView` reads before it releases its lock: well under a millisecond of work.
-_SLICE_RECORDS: Final = 64
-_SLICE_BYTES: Final = 64 << 10
+_READ_BATCH_RECORDS: Final = 64
+_READ_BATCH_BYTES: Final = 64 << 10
 
 # More than any one transaction writes. With less free space, an I/O error on commit is treated as a full disk, because
 # that is how LMDB reports a partial write.
@@ -70,14 +70,14 @@ class LMDBBackend:
         self._env = _open_environment(directory, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
             self.clear_stale_readers()
-            for retired in directory.glob(_REPLACED_FILE + "*"):
-                retired.unlink()
+            for old_file in directory.glob(_REPLACED_FILE_PREFIX + "*"):
+                old_file.unlink()
         self._snapshot: LMDBSnapshot | None = None
         self._resident = ResidentLimit(self.file)
         self._page_bytes = int(self._env.stat()["psize"])
         self._map_bytes_min = map_bytes_min
         self._read_views: set[LMDBReadView] = set()
-        self._epochs_before = 0
+        self._epoch_offset = 0
         self._renew_reader()
         info = self._env.info()
         if info["last_txnid"]:
@@ -86,7 +86,7 @@ class LMDBBackend:
     def _renew_reader(self) -> None:
         self._reader: Any = self._env.begin()
         self._read: Get = self._reader.get
-        self.epoch: int = self._epochs_before + self._reader.id()
+        self.epoch: int = self._epoch_offset + self._reader.id()
 
     def get(self, key: bytes, /) -> bytes | None:
         """Return the record stored under a key, or None. Raises StoreCorrupt."""
@@ -193,7 +193,7 @@ class LMDBBackend:
 
     def reopen(self) -> None:
         """Map the new file after another process has replaced the store with `replace_with`."""
-        self._epochs_before = self.epoch + 1
+        self._epoch_offset = self.epoch + 1
         self.close()
         self._env = _open_environment(self.file.parent, True, self._map_bytes_min)
         self._renew_reader()
@@ -239,13 +239,13 @@ class LMDBBackend:
         If the file system supports hard links, the old file is kept at the returned path. Freeing it is slow, so the
         caller should delete it in the background.
         """
-        retired = self.file.with_name(f"{_REPLACED_FILE}{self.epoch}")
+        old_file = self.file.with_name(f"{_REPLACED_FILE_PREFIX}{self.epoch}")
         with suppress(OSError):
-            os.link(self.file, retired)
+            os.link(self.file, old_file)
         self._close_read_views()
         if self._snapshot is not None:
             self._snapshot.invalidate()
-        self._epochs_before = self.epoch + 1
+        self._epoch_offset = self.epoch + 1
         self.close()
         # Readers of the old file keep the old lock file. The new store must not start from the old one's last
         # transaction.
@@ -254,7 +254,7 @@ class LMDBBackend:
         sync_directory(self.file.parent)
         self._env = _open_environment(self.file.parent, False, self._map_bytes_min)
         self._renew_reader()
-        return retired
+        return old_file
 
     def sync(self) -> None:
         """Flush all applied changes to disk."""
@@ -310,7 +310,7 @@ class LMDBReadView:
                 self._require_transaction()
                 items: list[tuple[bytes, bytes]] = []
                 size = 0
-                while has_record and size < _SLICE_BYTES and len(items) < _SLICE_RECORDS:
+                while has_record and size < _READ_BATCH_BYTES and len(items) < _READ_BATCH_RECORDS:
                     key, record = item = cursor.item()
                     items.append(item)
                     size += len(key) + len(record)
@@ -319,7 +319,7 @@ class LMDBReadView:
 
     def _require_transaction(self) -> Any:
         if self._transaction is None:
-            raise StoreCorrupt("this moment of the store is over")
+            raise StoreCorrupt("the read view of the store is closed")
         return self._transaction
 
     def close(self) -> None:

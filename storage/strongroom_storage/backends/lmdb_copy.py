@@ -24,7 +24,7 @@ class LMDBSnapshot:
         self._transaction = transaction
         self._source = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
         self._size = page_bytes * pages
-        self._metas = os.pread(self._source, META_PAGES * page_bytes, 0)
+        self._meta_pages = os.pread(self._source, META_PAGES * page_bytes, 0)
         self._is_invalidated = False
 
     def copy_to(self, target: Path, is_stopping: Callable[[], bool] = bool) -> bool:
@@ -35,7 +35,7 @@ class LMDBSnapshot:
         file = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         try:
             os.ftruncate(file, self._size)
-            offset = len(self._metas)
+            offset = len(self._meta_pages)
             while offset < self._size:
                 if is_stopping() or self._is_invalidated:
                     return False
@@ -44,7 +44,7 @@ class LMDBSnapshot:
                 if copied_bytes == 0:
                     break  # trailing pages that were never written
                 offset += copied_bytes
-            os.pwrite(file, self._metas, 0)
+            os.pwrite(file, self._meta_pages, 0)
             os.fsync(file)
         finally:
             os.close(file)

@@ -27,17 +27,17 @@ def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
 
     The caller must hold a read transaction.
     """
-    written = file.stat().st_size // page_bytes
-    if written >= pages:
+    file_pages = file.stat().st_size // page_bytes
+    if file_pages >= pages:
         return
     with file.open("rb") as stream:
         try:
-            free = _read_free_pages(stream, page_bytes, written)
+            free_pages = _read_free_pages(stream, page_bytes, file_pages)
         except (error, OSError, OverflowError):
-            free = set()
-    written = file.stat().st_size // page_bytes  # another process may have used some of them since
-    if not free.issuperset(range(written, pages)):
-        raise StoreCorrupt(f"{file} is truncated: {written} of {pages} pages; move it aside to rebuild it")
+            free_pages = set()
+    file_pages = file.stat().st_size // page_bytes  # another process may have used some of them since
+    if not free_pages.issuperset(range(file_pages, pages)):
+        raise StoreCorrupt(f"{file} is truncated: {file_pages} of {pages} pages; move it aside to rebuild it")
 
 
 def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
@@ -48,7 +48,7 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
         return file.read(size)
 
     latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_OFFSET))
-    pending_pages, free = [_NUMBER.unpack_from(latest, _FREE_ROOT_OFFSET)[0]], set[int]()
+    pending_pages, free_pages = [_NUMBER.unpack_from(latest, _FREE_ROOT_OFFSET)[0]], set[int]()
     while pending_pages and pending_pages[-1] != _NO_PAGE:
         page = read(pending_pages.pop())
         flags, end = _PAGE.unpack_from(page)
@@ -60,5 +60,5 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
             numbers, start, size = page, offset + _NODE.size + key_bytes, low | middle << 16
             if high & _IS_OVERFLOW:
                 numbers, start = read(_NUMBER.unpack_from(page, start)[0], _PAGE.size + size), _PAGE.size
-            free.update(number for number in unpack_from(f"<{size // 8}Q", numbers, start)[1:] if number >= first)
-    return free
+            free_pages.update(number for number in unpack_from(f"<{size // 8}Q", numbers, start)[1:] if number >= first)
+    return free_pages

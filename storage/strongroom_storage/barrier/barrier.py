@@ -68,13 +68,13 @@ class Barrier:
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
         self._transactions = 0
-        self._unsettled = 0
+        self._writes_in_flight = 0
         self._has_dropped_overlay = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
 
     # Hooks of the layers above
 
     def add_format_check(self, reads_format: Callable[[int], bool]) -> None:
-        """Add readers of the records outside the cluster. The function returns whether they all read a format."""
+        """Register readers outside the cluster. `reads_format` returns whether all of them can read a record format."""
         self._format_checks.append(reads_format)
 
     def is_format_readable(self, number: int) -> bool:
@@ -108,7 +108,7 @@ class Barrier:
         self.keys.wipe()
         self.checked.clear()
         self.in_flight.clear()
-        self._has_dropped_overlay = self._unsettled > 0
+        self._has_dropped_overlay = self._writes_in_flight > 0
 
     def on_store_replaced(self) -> None:
         """Clear all caches and load the new keyring after the entire store was replaced.
@@ -129,7 +129,7 @@ class Barrier:
         if record is None:
             return None
         if record[FLAGS_OFFSET] != FLAGS_PLAIN:
-            raise FrameInvalid("a sealed record was found where a plain one belongs")
+            raise FrameInvalid("expected a plaintext record, but found an encrypted one")
         return record[BODY_OFFSET:]
 
     async def put_plain(self, records: Mapping[str, bytes | None]) -> int:
@@ -190,7 +190,7 @@ class Barrier:
         if self.keys.is_behind:
             return NotActive(STALE_ROOT_KEY_MESSAGE)
         if len(record) <= FLAGS_OFFSET or record[FLAGS_OFFSET] != FLAGS_BARRIER:
-            return FrameInvalid("a record is of another kind than its key")
+            return FrameInvalid("a record has the wrong type for its key")
         return KeyTermUnknown(f"the keyring holds no key term {frame.read_frame_term(record, BODY_OFFSET)}")
 
     def admit(self, prefix: str = "") -> None:
@@ -224,7 +224,7 @@ class Barrier:
         ]
         committed = self._log.submit([*replicated, *operations] if replicated else operations)
         self._transactions += 1
-        self._unsettled += 1
+        self._writes_in_flight += 1
         writer = self._transactions
         for key, value in writes.items():
             self.in_flight.set(key, value, writer)
@@ -239,5 +239,5 @@ class Barrier:
             if committed.error is None and self.in_flight.values.get(path.encode()) is value:
                 self.checked.update_if_cached(path, committed.result(), decode, decoded_value, len(value))
         self.in_flight.remove_writer(keys, writer)
-        self._unsettled -= 1
-        self._has_dropped_overlay = self._has_dropped_overlay and self._unsettled > 0
+        self._writes_in_flight -= 1
+        self._has_dropped_overlay = self._has_dropped_overlay and self._writes_in_flight > 0

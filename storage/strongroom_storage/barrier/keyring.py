@@ -66,7 +66,10 @@ class Keyring:
 
     def with_counts(self, encryptions: dict[int, int]) -> Self:
         """Return a copy with updated encryption counts per term. Counts never decrease."""
-        terms = (replace(t, encryptions=max(t.encryptions, encryptions.get(t.term, 0))) for t in self.terms)
+        terms = (
+            replace(key_term, encryptions=max(key_term.encryptions, encryptions.get(key_term.term, 0)))
+            for key_term in self.terms
+        )
         return replace(self, terms=tuple(terms))
 
     def is_rotation_due(self, encryptions: int, now: float) -> bool:
@@ -84,7 +87,9 @@ class Keyring:
 
     def encode(self) -> bytes:
         """Encode the keyring with its keys in plaintext. The caller must encrypt the result."""
-        terms = [[t.term, t.key.reveal(), t.installed, t.encryptions] for t in self.terms]
+        terms = [
+            [key_term.term, key_term.key.reveal(), key_term.installed, key_term.encryptions] for key_term in self.terms
+        ]
         rotation = [self.rotation.operations_max, self.rotation.interval_seconds, self.rotation.is_enabled]
         return codec.pack({"terms": terms, "rotation": rotation})
 
@@ -97,7 +102,7 @@ class Keyring:
     def decrypt(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
         """Decrypt the output of `encrypt`. Raises FrameInvalid for a wrong root key, StoreCorrupt for corrupt data."""
         if sealed[:1] != bytes([VERSION]):
-            raise StoreCorrupt(f"the keyring has a format this program does not know; it knows {VERSION}")
+            raise StoreCorrupt(f"the keyring has an unsupported format; this program supports {VERSION}")
         return cls.decode(AEAD(root_key).open(sealed, path, 1))
 
     @classmethod
@@ -105,11 +110,14 @@ class Keyring:
         """Decode the output of `encode`. Raises StoreCorrupt."""
         try:
             stored = codec.unpack(plaintext)
-            terms = tuple(KeyTerm(int(t), SecretBytes(k), float(i), int(n)) for t, k, i, n in stored["terms"])
+            terms = tuple(
+                KeyTerm(int(key_term), SecretBytes(key), float(installed), int(encryptions))
+                for key_term, key, installed, encryptions in stored["terms"]
+            )
             operations_max, interval_seconds, is_enabled = stored["rotation"]
         except (CodecInvalid, KeyError, TypeError, ValueError) as error:
             raise StoreCorrupt("the keyring is not readable") from error
-        if not terms or any(len(t.key) != KEY_BYTES for t in terms):
+        if not terms or any(len(key_term.key) != KEY_BYTES for key_term in terms):
             raise StoreCorrupt("the keyring holds no usable key")
         return cls(terms, RotationConfig(int(operations_max), int(interval_seconds), bool(is_enabled)))
 

@@ -158,13 +158,13 @@ class BarrierKeys:
         if record is None:
             raise BarrierUninitialized("the barrier is not initialized")
         if record[FLAGS_OFFSET] != FLAGS_ROOT:
-            raise FrameInvalid("the keyring's record is of another kind")
+            raise FrameInvalid("the keyring's record has the wrong type")
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has a wrong length")
         try:
             return Keyring.decrypt(root_key, KEYRING_KEY, record[BODY_OFFSET:])
         except FrameInvalid as error:
-            raise RootKeyInvalid("the root key does not open the keyring") from error
+            raise RootKeyInvalid("the root key does not decrypt the keyring") from error
 
     def _decrypt_with_successor(self) -> tuple[bytes, Keyring]:
         """Return the successor root key that decrypts the stored keyring, together with that keyring."""
@@ -187,13 +187,15 @@ class BarrierKeys:
         self.is_behind = False
         self._loaded_generation = self._generation()
         active = keyring.active.term
-        start, seal = build_record_prefix(active), self.by_term[active].seal
-        self.seal_record = lambda key, value: start + seal(value, key)
+        record_prefix, seal = build_record_prefix(active), self.by_term[active].seal
+        self.seal_record = lambda key, value: record_prefix + seal(value, key)
 
     def _find_unchanged_ciphers(self, keyring: Keyring) -> dict[int, AEAD]:
         """Return the ciphers whose keys are unchanged in `keyring`. A snapshot restore can change a term's key."""
-        before = {} if self.keyring is None else {term.term: term.key for term in self.keyring.terms}
-        return {term.term: self.by_term[term.term] for term in keyring.terms if before.get(term.term) == term.key}
+        previous_keys = {} if self.keyring is None else {term.term: term.key for term in self.keyring.terms}
+        return {
+            term.term: self.by_term[term.term] for term in keyring.terms if previous_keys.get(term.term) == term.key
+        }
 
 
 def build_record_prefix(term: int) -> bytes:

@@ -35,7 +35,7 @@ def decrypt_successor_key(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
     try:
         return next(keys[term].open(body, SUCCESSOR_KEY) for term, body in codec.unpack(sealed) if term in keys)
     except (CodecInvalid, FrameInvalid, StopIteration, TypeError, ValueError) as error:
-        raise RootKeyInvalid("the root key was replaced, and its successor cannot be opened") from error
+        raise RootKeyInvalid("the root key was replaced, and its successor cannot be decrypted") from error
 
 
 def build_successor_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:

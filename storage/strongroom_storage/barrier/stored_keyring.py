@@ -19,7 +19,7 @@ from strongroom_storage.errors import BarrierInitialized, CommitUnknown, RootKey
 from strongroom_storage.log import Operation, WriteLog
 
 # A crash loses about this many encryptions from the count: less than 0.002 % of a term's limit.
-_COUNT_STEP: Final = 1 << 16
+_COUNT_PERSIST_INTERVAL: Final = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,11 +143,11 @@ class StoredKeyring:
         if keyring is None or self._keys.is_behind or not self._log.is_active:
             return False
         active = keyring.active
-        sealed = self._keys.by_term[active.term].sealed
-        if keyring.is_rotation_due(sealed, self._clock()):
+        encryptions = self._keys.by_term[active.term].sealed
+        if keyring.is_rotation_due(encryptions, self._clock()):
             await self.rotate()
             return True
-        if sealed >= active.encryptions + _COUNT_STEP:
+        if encryptions >= active.encryptions + _COUNT_PERSIST_INTERVAL:
             await self.persist_counts()
         return False
 
@@ -195,6 +195,6 @@ class StoredKeyring:
 
 def _encrypt_records(term: KeyTerm, values: Mapping[str, bytes | None]) -> list[Operation]:
     """Return the operations that write values under a key term that is not active yet."""
-    start, aead = build_record_prefix(term.term), AEAD(term.key.reveal())
+    prefix, aead = build_record_prefix(term.term), AEAD(term.key.reveal())
     keys = {encode_value_key(path): value for path, value in values.items()}
-    return [(key, None if value is None else start + aead.seal(value, key)) for key, value in keys.items()]
+    return [(key, None if value is None else prefix + aead.seal(value, key)) for key, value in keys.items()]

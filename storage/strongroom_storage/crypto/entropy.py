@@ -31,11 +31,11 @@ class UUIDSource:
     between two that it received. Not thread-safe and not fork-safe.
     """
 
-    __slots__ = ("_digits", "_offset", "_start")
+    __slots__ = ("_digits", "_offset", "_prefix")
 
     def __init__(self) -> None:
         """Start with an empty pool, which the first call fills."""
-        self._start = self._digits = ""
+        self._prefix = self._digits = ""
         self._offset = 0
 
     def __call__(self) -> str:
@@ -43,11 +43,11 @@ class UUIDSource:
         offset = self._offset
         end = self._offset = offset + 15
         if end > len(self._digits):
-            self._start, self._digits = random_uuid()[:20], os.urandom(4096).hex()
+            self._prefix, self._digits = random_uuid()[:20], os.urandom(4096).hex()
             offset, end = 0, 15
             self._offset = end
         digits = self._digits
-        return f"{self._start}{digits[offset : offset + 3]}-{digits[offset + 3 : end]}"
+        return f"{self._prefix}{digits[offset : offset + 3]}-{digits[offset + 3 : end]}"
 
 
 def random_uuid() -> str:

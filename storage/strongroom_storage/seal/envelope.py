@@ -41,8 +41,8 @@ def read_envelope_key_id(envelope: bytes) -> str:
 def open_envelope(key: bytes, envelope: bytes) -> bytes:
     """Decrypt an envelope. Raises UnwrapFailed if the key is wrong or the envelope was modified."""
     read_envelope_key_id(envelope)
-    body_at = _KEY_ID_OFFSET + envelope[_KEY_ID_OFFSET - 1]
+    body_offset = _KEY_ID_OFFSET + envelope[_KEY_ID_OFFSET - 1]
     try:
-        return AEAD(key).open(envelope, envelope[:body_at], body_at)
+        return AEAD(key).open(envelope, envelope[:body_offset], body_offset)
     except FrameInvalid:
         raise UnwrapFailed("message authentication failed") from None

@@ -109,18 +109,18 @@ class RekeyParameters:
     pgp_keys: tuple[str, ...] = ()
     pgp_fingerprints: tuple[str, ...] = ()
     has_backup: bool = False
-    is_verified: bool = False
+    is_verified: bool = False  # whether the new shares must be verified (`require_verification`)
 
 
 @dataclass(slots=True)
 class RekeyProgress:
     """The state of one rekey: collection of the old shares, then optional verification of the new shares.
 
-    The new key stays in memory until verification completes. `threshold` refers to the *old* key. A rekey started with
-    a token `is_guarded`: canceling or replacing it also requires a token.
+    The new key stays in memory until verification completes. `threshold` refers to the *old* key. `is_guarded` means
+    that the rekey was started with a token, so canceling or replacing it also requires one.
     """
 
-    order: RekeyParameters
+    order: RekeyParameters  # the parameters that the operator requested
     nonce: str
     shares: ShareCollector = field(default_factory=ShareCollector)
     verification_nonce: str = NO_NONCE

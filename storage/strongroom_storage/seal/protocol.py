@@ -52,5 +52,5 @@ class Seal(Protocol):
         ...
 
     async def run(self) -> None:
-        """Run background work, such as token renewal, for the node's lifetime. Return at once if there is none."""
+        """Run background work, such as token renewal, for the node's lifetime. Return immediately if there is none."""
         ...

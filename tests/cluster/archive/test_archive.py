@@ -290,7 +290,7 @@ def test_duplicate_or_missing_file_is_rejected():
 def test_oversized_file_is_rejected_before_it_is_read():
     state = bytearray()
     archive_reader = ArchiveReader(state.extend, 1000)
-    with pytest.raises(ArchiveInvalid, match=r"state\.bin is larger than the 1000 bytes"):
+    with pytest.raises(ArchiveInvalid, match=r"state\.bin is larger than the limit of 1000 bytes"):
         archive_reader.feed(ARCHIVE)
     assert not state
     for name, limit in (

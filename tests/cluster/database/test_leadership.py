@@ -60,7 +60,7 @@ async def acquire_lease(database):
 async def test_interrupted_append_is_committed_only_if_the_entry_has_its_term(entry_term, expected):
     lease = await acquire_lease(FakeDatabase(EntryStatus(entry_term, False)))
     assert await lease.append(1, [b"x"]) == expected
-    assert (lease.term, lease.since) == (TERM + 1, TERM)  # the old session is fenced
+    assert (lease.term, lease.first_term) == (TERM + 1, TERM)  # the old session is fenced
 
 
 async def test_outcome_of_an_interrupted_append_is_unknown_only_if_the_entry_is_compacted():
@@ -77,7 +77,7 @@ async def test_append_after_a_leader_change_fails_and_the_old_leader_steps_down(
     lease = await acquire_lease(database)
     database.term += 1
     assert await lease.append(1, [b"x"]) == 0
-    assert (lease.term, lease.since) == (0, 0)
+    assert (lease.term, lease.first_term) == (0, 0)
 
 
 async def test_lease_renewal_after_a_leader_change_makes_the_old_leader_step_down():

@@ -14,7 +14,7 @@ from strongroom_cluster.database.port import LogEntry
 class FakeDatabase:
     """A connector and its session, which returns `row` and one of `pages` for each fetch."""
 
-    is_open = knows_position = True
+    is_open = is_position_verified = True
     history = "h"
 
     def __init__(self, term=7, last_index=0, pages=()):
@@ -62,24 +62,24 @@ def create_log(database, lease):
 
 @pytest.mark.parametrize(("term", "index"), [(6, None), (7, 5), (8, 5), (9, None)])
 async def test_leadership_is_confirmed_only_by_a_row_with_one_of_its_own_terms(term, index):
-    log = create_log(FakeDatabase(term), SimpleNamespace(since=7, term=8))
+    log = create_log(FakeDatabase(term), SimpleNamespace(first_term=7, term=8))
     assert await log._verify_leadership() == index
 
 
 async def test_leadership_is_not_confirmed_if_it_is_lost_and_regained_during_the_query():
-    database, lease = FakeDatabase(8), SimpleNamespace(since=7, term=7)
-    database.on_query = lambda: vars(lease).update(since=9, term=9)
+    database, lease = FakeDatabase(8), SimpleNamespace(first_term=7, term=7)
+    database.on_query = lambda: vars(lease).update(first_term=9, term=9)
     assert await create_log(database, lease)._verify_leadership() is None
 
 
 @pytest.mark.parametrize(("is_applied", "since", "index"), [(True, 7, 5), (False, 7, None), (True, 9, None)])
 async def test_leadership_is_confirmed_only_if_it_lasts_until_the_last_entry_is_applied(is_applied, since, index):
-    lease = SimpleNamespace(since=7, term=7)
+    lease = SimpleNamespace(first_term=7, term=7)
     log = create_log(FakeDatabase(last_index=6), lease)
 
     async def wait_until_applied(awaited_index, _seconds):
         assert awaited_index == 6
-        lease.since = since
+        lease.first_term = since
         return is_applied
 
     log.wait_until_applied = wait_until_applied
@@ -87,7 +87,7 @@ async def test_leadership_is_confirmed_only_if_it_lasts_until_the_last_entry_is_
 
 
 async def test_node_campaigns_only_while_it_is_allowed_to_and_every_condition_holds():
-    log = create_log(FakeDatabase(), SimpleNamespace(since=0, term=0))
+    log = create_log(FakeDatabase(), SimpleNamespace(first_term=0, term=0))
     log.add_campaign_condition(lambda: True)
     assert not log._may_campaign()
     log.start_campaigning()
@@ -97,13 +97,15 @@ async def test_node_campaigns_only_while_it_is_allowed_to_and_every_condition_ho
 
 
 @pytest.mark.parametrize(
-    ("pages", "knows_position", "applied"),
+    ("pages", "is_position_verified", "applied"),
     [([[1, 2], [3]], True, [1, 2, 3]), ([[1, 3], [3]], True, [1, "snapshot"]), ([[1, 2, 3]], False, ["snapshot"])],
     ids=["consecutive", "gap", "unverified copy"],
 )
-async def test_follower_applies_all_consecutive_entries_and_otherwise_loads_a_snapshot(pages, knows_position, applied):
+async def test_follower_applies_all_consecutive_entries_and_otherwise_loads_a_snapshot(
+    pages, is_position_verified, applied
+):
     database, copy = FakeDatabase(last_index=3, pages=pages), FakeCopy()
-    database.knows_position = knows_position
+    database.is_position_verified = is_position_verified
 
     async def load(_session):
         copy.applied.append("snapshot")

@@ -261,7 +261,7 @@ async def test_closing_sender_waits_for_responses_during_its_grace_period(
     active.gate.set()
     assert (await in_flight).payload == b"cba"
     await close_task
-    await wait_until(lambda: not standby._open)
+    await wait_until(lambda: not standby._open_links)
 
 
 async def test_new_active_node_gets_a_new_connection(active: ActiveNode, standby: ForwardSender) -> None:
@@ -342,10 +342,10 @@ async def test_busy_active_node_rejects_requests(active: ActiveNode, standby: Fo
 async def test_removed_member_is_rejected_immediately(active: ActiveNode, standby: ForwardSender) -> None:
     await standby.forward("n1", active.address, {}, b"", 5)
     active.members.remove("n2")
-    with pytest.raises(ForwardRejected, match="no member"):
+    with pytest.raises(ForwardRejected, match="no longer a member"):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.receiver.disconnect_non_members()
-    await wait_until(lambda: not standby._open)
+    await wait_until(lambda: not standby._open_links)
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
     assert len(active.requests) == 1
@@ -402,12 +402,12 @@ REQUEST_FRAME = encode(RequestFrame(1, 1000, {}, b"x"))
         (lambda: create_anonymous_context(ssl.TLSVersion.TLSv1_2), REQUEST_FRAME, "no handshake"),
         (lambda: create_client_context(ca=generate_ca(time.time())), REQUEST_FRAME, "no handshake"),
         (lambda: create_client_context(now=time.time() - 40 * 86400), REQUEST_FRAME, "no handshake"),
-        (lambda: create_client_context("n9"), REQUEST_FRAME, "no member"),
-        (lambda: create_client_context(alpn=""), REQUEST_FRAME, "another protocol"),
+        (lambda: create_client_context("n9"), REQUEST_FRAME, "not a member"),
+        (lambda: create_client_context(alpn=""), REQUEST_FRAME, "unsupported protocol"),
         (create_client_context, (1 << 30).to_bytes(4, "big"), "too large"),
         (create_client_context, b"GET / HTTP/1.1\r\n\r\n", "too large"),
-        (create_client_context, bytes(8), "not msgpack"),
-        (create_client_context, REQUEST_FRAME + REQUEST_FRAME, "came twice"),
+        (create_client_context, bytes(8), "frame is malformed"),
+        (create_client_context, REQUEST_FRAME + REQUEST_FRAME, "number was repeated"),
         (create_client_context, encode(ResponseFrame(1, {}, b"")), "received a response frame"),
         (create_client_context, encode(WelcomeFrame(1)), "received a response frame"),
     ],

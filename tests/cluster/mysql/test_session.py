@@ -115,7 +115,7 @@ async def test_node_reacquires_its_id_lock_after_a_disconnect(
             await asyncio.sleep(0.01)
     duplicate = DatabaseHarness(tmp_path / "twin", harness.url, harness.table)
     duplicate.folder.mkdir()
-    with pytest.raises(StorageError, match='node_id "a" is taken'):
+    with pytest.raises(StorageError, match='node_id "a" is in use'):
         await duplicate.start("a")
 
 

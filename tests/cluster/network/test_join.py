@@ -260,7 +260,7 @@ def test_admission_rejects_voters_duplicate_addresses_older_versions_and_a_full_
     require_admissible(MEMBERS, JoinCandidate("n2", "10.0.0.9:8201"))
     with pytest.raises(JoinRejected, match="remove it first"):
         require_admissible(MEMBERS, JoinCandidate("n1", "10.0.0.1:8201"))
-    with pytest.raises(JoinRejected, match="another id"):
+    with pytest.raises(JoinRejected, match="a different node"):
         require_admissible(MEMBERS, JoinCandidate("n4", "10.0.0.2:8201"))
     upgraded = replace(MEMBERS, format=2)
     require_admissible(upgraded, replace(CANDIDATE, reads=2))

@@ -113,7 +113,7 @@ def test_step_down_is_logged_with_its_reason() -> None:
         world.run_for(2)
         world.nodes[find_leader_name(world)].core.withdraw()
     reasons = [entry["reason"] for entry in logs if entry["event"] == "stepped down"]
-    assert reasons == ["entry 99 was not decided in time", "withdrawing from the cluster"]
+    assert reasons == ["entry 99 was not committed in time", "withdrawing from the cluster"]
 
 
 @pytest.mark.integration

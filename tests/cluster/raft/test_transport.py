@@ -245,7 +245,7 @@ async def test_certificate_of_another_ca_is_rejected(server) -> None:
 
 
 async def test_non_member_is_rejected(server) -> None:
-    await assert_rejected(server, create_client_context("n7"), build_frame(GREETING) + VOTE, "no member")
+    await assert_rejected(server, create_client_context("n7"), build_frame(GREETING) + VOTE, "not a member")
 
 
 @pytest.mark.integration
@@ -304,13 +304,13 @@ async def test_http_request_is_rejected(server) -> None:
 
 
 async def test_greeting_of_another_protocol_is_rejected(server) -> None:
-    await assert_rejected(server, create_client_context(), build_frame(b"strongroom-raft/2"), "another protocol")
+    await assert_rejected(server, create_client_context(), build_frame(b"strongroom-raft/2"), "unsupported protocol")
 
 
 @pytest.mark.parametrize("protocols", [(), ("http/1.1",), ("strongroom-raft/0",)])
 async def test_unsupported_alpn_protocol_is_rejected(server, protocols) -> None:
     await assert_rejected(
-        server, create_client_context(protocols=protocols), build_frame(GREETING) + VOTE, "another protocol"
+        server, create_client_context(protocols=protocols), build_frame(GREETING) + VOTE, "unsupported protocol"
     )
 
 

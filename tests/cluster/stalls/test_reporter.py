@@ -151,7 +151,7 @@ async def test_older_node_logs_no_rejection_of_a_reporter(pair):
     older = ClusterListener("127.0.0.1", 0, dict.fromkeys(FORWARDING, create_link), issue("old"), RejectionLog())
     older.start()
     sender.peer_addresses = [f"127.0.0.1:{older.port}"]
-    await wait_until(lambda: links and not older._open)
+    await wait_until(lambda: links and not older._open_connections)
     await older.close()
     assert older.rejection_log.count == 0
 

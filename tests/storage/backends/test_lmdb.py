@@ -276,7 +276,7 @@ def test_iterating_an_invalidated_read_view_raises(tmp_path: Path) -> None:
             backend.replace_with(tmp_path / "other" / DATA_FILE)
         else:
             backend.close()
-        with pytest.raises(StoreCorrupt, match="over"):
+        with pytest.raises(StoreCorrupt, match="is closed"):
             list(items)
 
 

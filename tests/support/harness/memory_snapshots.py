@@ -63,7 +63,7 @@ class MemoryWriter:
         self._backend.apply([*((key, None) for key, _ in moment.items()), *self._records])
         self._installed()
 
-    def clear(self) -> None:
+    def delete_replaced_files(self) -> None:
         """Do nothing: there are no files to delete."""
 
     def close(self) -> None:

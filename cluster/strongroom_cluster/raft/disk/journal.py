@@ -103,7 +103,7 @@ class RaftJournal:
         self.restores: list[tuple[int, bytes]] = []
         self._steps: list[LogEntry | int] = []
         self._unwritten_steps: list[LogEntry | int] = []  # steps that the last write had no space for
-        self._writing_last = -1
+        self._in_flight_last_index = -1
         self.is_full = False  # whether the last write ran out of space
         self.commit_index = base[0]
         self._load(base)
@@ -163,8 +163,8 @@ class RaftJournal:
 
     @property
     def is_writing(self) -> bool:
-        """Return whether a write has been taken but not yet reported as `mark_written`."""
-        return self._writing_last >= 0
+        """Return whether a write has started and `mark_written` has not been called yet."""
+        return self._in_flight_last_index >= 0
 
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry, or None if the entry is not in memory."""
@@ -232,16 +232,16 @@ class RaftJournal:
 
     def discard_unwritten(self) -> None:
         """Discard the entries that are neither durable nor known to be committed."""
-        retained = max(self.durable_index, self.commit_index)
-        if self.last_index > retained >= self.base_index:
-            self.deleteEntriesFrom(retained + 1 - self.base_index)
+        last_retained_index = max(self.durable_index, self.commit_index)
+        if self.last_index > last_retained_index >= self.base_index:
+            self.deleteEntriesFrom(last_retained_index + 1 - self.base_index)
 
     # Writing
 
     def take_unwritten(self) -> JournalWrite:
         """Return the unwritten steps. Call `mark_written` before calling this again."""
         steps, self._steps = self._steps, []
-        self._writing_last = self.last_index
+        self._in_flight_last_index = self.last_index
         return JournalWrite(steps, self.last_index)
 
     def write(self, batch: JournalWrite) -> None:
@@ -272,13 +272,13 @@ class RaftJournal:
             self.acknowledged.advance(LogEnd(last_entry[2], last_entry[1]))
 
     def mark_written(self) -> None:
-        """Mark the taken entries as durable, except those truncated in the meantime or left unwritten by a full disk.
+        """Mark the written entries as durable, except those truncated in the meantime or left unwritten by a full disk.
 
         Unwritten steps are requeued ahead of all later ones.
         """
         unwritten_steps, self._unwritten_steps = self._unwritten_steps, []
         self.is_full = bool(unwritten_steps)
-        written_index = self._writing_last
+        written_index = self._in_flight_last_index
         if unwritten_steps:
             written_index = min(
                 written_index, *(step if isinstance(step, int) else step[1] - 1 for step in unwritten_steps)
@@ -287,7 +287,7 @@ class RaftJournal:
             for step in later_steps:
                 self._queue_step(step)
         self.durable_index = max(self.durable_index, written_index)
-        self._writing_last = -1
+        self._in_flight_last_index = -1
         if self.acknowledged.is_missing:
             self.acknowledged.clear_missing_if_recovered(
                 LogEnd(self.entry_at(self.durable_index)[2], self.durable_index)
@@ -322,7 +322,7 @@ class RaftJournal:
         """Truncate the log at a list position. Raises LogDiverged if that would delete a committed entry."""
         index = self._entries[entryFrom][1]
         if index <= self.commit_index or entryFrom == 0:
-            raise LogDiverged(f"a leader overwrites entry {index}, but all up to {self.commit_index} is committed")
+            raise LogDiverged(f"a leader tried to overwrite entry {index}; the commit index is {self.commit_index}")
         self._bytes -= sum(len(entry[0]) for entry in self._entries[entryFrom:])
         del self._entries[entryFrom:]
         while self._members and self._members[-1][0] >= index:
@@ -330,7 +330,9 @@ class RaftJournal:
         while self.restores and self.restores[-1][0] >= index:
             self.restores.pop()
         self.durable_index = min(self.durable_index, index - 1)
-        self._writing_last = min(self._writing_last, index - 1) if self._writing_last >= 0 else -1
+        self._in_flight_last_index = (
+            min(self._in_flight_last_index, index - 1) if self._in_flight_last_index >= 0 else -1
+        )
         self._queue_step(index - 1)
 
     def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
@@ -342,7 +344,7 @@ class RaftJournal:
 
     def clear(self) -> None:
         """Raise LogDiverged: only a snapshot may replace the log, through `restart_at`."""
-        raise LogDiverged("the log was to be cleared")
+        raise LogDiverged("pysyncobj tried to clear the log")
 
     @overload
     def __getitem__(self, item: int) -> LogEntry: ...

@@ -51,14 +51,14 @@ class QuorumRecoveryRejected(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class QuorumRecovery:
-    """A configuration that overrides the log's for as long as that has generation `replaced` or older."""
+    """A configuration that overrides the log's until the log's generation is above `replaced_generation`."""
 
     members: Members
-    replaced: int
+    replaced_generation: int
 
     def is_superseded_by(self, members: Members) -> bool:
         """Return whether a configuration from the log or the store is newer than the replaced one."""
-        return members.generation > self.replaced
+        return members.generation > self.replaced_generation
 
 
 def find_peers_file(directory: Path) -> Path | None:
@@ -76,7 +76,7 @@ def parse_peers_file(path: Path, node_id: str) -> Members:
     try:
         peers = json.loads(path.read_bytes())
     except (ValueError, RecursionError) as error:
-        raise QuorumRecoveryRejected(f"{path} is no JSON: {error}") from error
+        raise QuorumRecoveryRejected(f"{path} is not valid JSON: {error}") from error
     if not isinstance(peers, list) or not 0 < len(peers) <= MEMBERS_MAX:
         raise QuorumRecoveryRejected(
             f'{path} must be a list of 1 to {MEMBERS_MAX} objects {{"id", "address", "non_voter"}}'
@@ -86,7 +86,7 @@ def parse_peers_file(path: Path, node_id: str) -> Members:
     for number, peer in enumerate(peers, 1):
         name, address, is_voter = _parse_peer(path, number, peer)
         if name in voters or name in learners or address in {*voters.values(), *learners.values()}:
-            raise QuorumRecoveryRejected(f"{path}: entry {number} has the id or the address of another one")
+            raise QuorumRecoveryRejected(f"{path}: entry {number} has a duplicate id or address")
         (voters if is_voter else learners)[name] = address
     if node_id not in voters and node_id not in learners:
         raise QuorumRecoveryRejected(f'{path} does not name this node, "{node_id}"')
@@ -110,7 +110,7 @@ def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
             is_non_voter = peer.get("non_voter", False)
         case _:
             raise QuorumRecoveryRejected(
-                f'{path}: entry {number} must be an object with "id" and "address", both text, and perhaps "non_voter"'
+                f'{path}: entry {number} needs the strings "id" and "address"; "non_voter" is optional'
             )
     if not isinstance(is_non_voter, bool):
         raise QuorumRecoveryRejected(f'{path}: "non_voter" of entry {number} must be true or false')
@@ -168,8 +168,8 @@ def load_quorum_recovery(directory: Path, stored: Members) -> QuorumRecovery | N
     try:
         is_intact = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
         match codec.unpack(body) if is_intact else None:
-            case [version, bytes(members), int(replaced)] if version == _FORMAT:
-                quorum_recovery = QuorumRecovery(decode_members(members), replaced)
+            case [version, bytes(members), int(replaced_generation)] if version == _FORMAT:
+                quorum_recovery = QuorumRecovery(decode_members(members), replaced_generation)
             case _:
                 raise QuorumRecoveryRejected(
                     f"{path} is corrupt; write {PEERS_FILE} again, or let the node rejoin with an empty directory"

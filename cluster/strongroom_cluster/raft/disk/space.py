@@ -80,7 +80,7 @@ class DiskSpace:
             return DiskStatus.NONE
         return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
 
-    def may_try(self, consumer: DiskConsumer, now: float) -> bool:
+    def may_attempt_write(self, consumer: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
         return not self._retry_at or self._retry_at.get(consumer, now) <= now
 
@@ -102,7 +102,7 @@ class DiskSpace:
 
 
 @dataclass(frozen=True, slots=True)
-class DiskOutlook:
+class ClusterDiskStatus:
     """The cluster's disk status as the leader sees it. `lacks_space` means that commands should be rejected."""
 
     lacks_space: bool = False
@@ -115,11 +115,13 @@ def describe_disk_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[s
     Peers do not report their disk size, so the message uses the largest reserve for them.
     """
     if local.disk_status is not DiskStatus.PLENTY:
-        return f"{_round_up_to_mib(local.needed_bytes)} MiB must be free on {name}, {local.free_bytes >> 20} MiB are"
+        return (
+            f"{_round_up_to_mib(local.needed_bytes)} MiB must be free on {name}, which has {local.free_bytes >> 20} MiB"
+        )
     low_peers = " and ".join(
         sorted(other for other, disk_status in peer_statuses.items() if disk_status is not DiskStatus.PLENTY)
     )
-    return f"with {_round_up_to_mib(DiskSpace().needed_bytes)} MiB free on {low_peers or 'the other nodes'} they go on"
+    return f"{_round_up_to_mib(DiskSpace().needed_bytes)} MiB must be free on {low_peers or 'the other nodes'}"
 
 
 def _round_up_to_mib(size: int) -> int:
@@ -127,11 +129,11 @@ def _round_up_to_mib(size: int) -> int:
     return -(-size >> 20)
 
 
-def assess_outlook(voters: int, local: DiskStatus, peer_statuses: Iterable[DiskStatus]) -> DiskOutlook:
-    """Return the outlook of a leader that is a voter. `peer_statuses` are those of the other reachable voters."""
-    majority = voters // 2 + 1
+def assess_cluster_disks(voter_count: int, local: DiskStatus, peer_statuses: Iterable[DiskStatus]) -> ClusterDiskStatus:
+    """Assess the cluster's disks for a leader. `peer_statuses` are those of the other reachable voters."""
+    majority = voter_count // 2 + 1
     statuses = list(peer_statuses)
-    with_space = statuses.count(DiskStatus.PLENTY)
+    peers_with_space = statuses.count(DiskStatus.PLENTY)
     has_local_space = local is DiskStatus.PLENTY
-    lacks_quorum_with_space = with_space + has_local_space < majority <= len(statuses) + 1
-    return DiskOutlook(not has_local_space or lacks_quorum_with_space, with_space >= majority)
+    lacks_quorum_with_space = peers_with_space + has_local_space < majority <= len(statuses) + 1
+    return ClusterDiskStatus(not has_local_space or lacks_quorum_with_space, peers_with_space >= majority)

@@ -42,7 +42,7 @@ class FileVoteStore:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._temporary_path = path.with_name(path.name + ".new")
-        self._reserve()
+        self._reserve_space()
 
     def load(self) -> tuple[int, str | None]:
         """Return the last saved term and vote.
@@ -73,31 +73,31 @@ class FileVoteStore:
         """Write and sync a temporary file, rename it, and sync the directory."""
         body = codec.pack([_FORMAT, term, vote])
         try:
-            handle = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+            descriptor = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
             try:
-                write_all(handle, crc32(body).to_bytes(_CRC_BYTES, "big") + body, 0)
-                os.ftruncate(handle, _CRC_BYTES + len(body))
-                os.fsync(handle)
+                write_all(descriptor, crc32(body).to_bytes(_CRC_BYTES, "big") + body, 0)
+                os.ftruncate(descriptor, _CRC_BYTES + len(body))
+                os.fsync(descriptor)
             finally:
-                os.close(handle)
+                os.close(descriptor)
             self._temporary_path.replace(self._path)
             sync_directory(self._path.parent)
         except OSError as error:
             if is_disk_full_error(error):
                 raise JournalFull(f"no space for {self._path}") from error
             raise
-        self._reserve()
+        self._reserve_space()
 
-    def _reserve(self) -> None:
+    def _reserve_space(self) -> None:
         """Reserve space for the next vote if the disk has any. A file left by a crash may be reused."""
         try:
             if not _is_preallocated(self._temporary_path):
                 self._temporary_path.unlink(missing_ok=True)
-                handle = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+                descriptor = os.open(self._temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
                 try:
-                    write_all(handle, bytes(_RESERVE_BYTES), 0)
+                    write_all(descriptor, bytes(_RESERVE_BYTES), 0)
                 finally:
-                    os.close(handle)
+                    os.close(descriptor)
         except OSError as error:
             if not is_disk_full_error(error):
                 raise

@@ -93,7 +93,7 @@ class LeaderReplication:
                 return
 
     def _send_more_entries(self, peer: str, progress: FollowerProgress) -> None:
-        """Send more entries after a response, but no heartbeat: those could bounce forever and double each time."""
+        """Send more entries after a response, but no heartbeat: each would trigger another response, without end."""
         journal = self._context.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
         may_send = progress.may_send and self._configuration.may_send(peer)
@@ -104,9 +104,9 @@ class LeaderReplication:
 
     def on_ack(self, peer: str, message: wire.AppendResponse) -> None:
         """Handle an AppendEntries response, ignoring those from other terms."""
-        is_old = message.term != self._raft.term and self._context.corrections.term_tagged_acks
+        is_stale = message.term != self._raft.term and self._context.corrections.term_tagged_acks
         progress = self._configuration.progress.get(peer)
-        if not self._raft.is_leader or is_old or progress is None:
+        if not self._raft.is_leader or is_stale or progress is None:
             return
         if message.next_index > self._context.journal.last_index + 1:
             return
@@ -168,9 +168,9 @@ class LeaderReplication:
         if not self.reads.is_round_in_flight:
             return
         members, progress = self._configuration.members, self._configuration.progress
-        voters = [progress[name].round for name in members.voters if name in progress]
+        voter_rounds = [progress[name].round for name in members.voters if name in progress]
         acks_needed = len(members.voters) // 2
-        acked_round = sorted(voters, reverse=True)[acks_needed - 1] if acks_needed else self._round
+        acked_round = sorted(voter_rounds, reverse=True)[acks_needed - 1] if acks_needed else self._round
         self.reads.complete_ready(acked_round, self._raft.applied_index)
 
     def record_last_contact(self) -> None:

@@ -43,22 +43,22 @@ class _ProgressTimer:
     """The start time of a transfer and the timer for its progress log lines. No I/O."""
 
     def __init__(self, started_at: float) -> None:
-        self._started_at = self._last = started_at
+        self._started_at = self._last_logged_at = started_at
 
     def is_due(self, current_time: float) -> bool:
         """Return whether a progress line is due, and restart the interval if so."""
-        if current_time - self._last < PROGRESS_INTERVAL_SECONDS:
+        if current_time - self._last_logged_at < PROGRESS_INTERVAL_SECONDS:
             return False
-        self._last = current_time
+        self._last_logged_at = current_time
         return True
 
-    def seconds(self, current_time: float) -> float:
+    def compute_elapsed_seconds(self, current_time: float) -> float:
         """Return the time elapsed since the transfer started."""
         return current_time - self._started_at
 
-    def fields(self, size: int, current_time: float) -> dict[str, Any]:
+    def build_log_fields(self, size: int, current_time: float) -> dict[str, Any]:
         """Return the size and duration as log fields."""
-        return {"bytes": size, "seconds": round(self.seconds(current_time), 1)}
+        return {"bytes": size, "seconds": round(self.compute_elapsed_seconds(current_time), 1)}
 
 
 class SnapshotCatchup:
@@ -126,7 +126,7 @@ class SnapshotCatchup:
             timer = self._outgoing_timers[peer]
             if timer.is_due(now()):
                 self._context.events.log(
-                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.fields(outgoing.confirmed, now())
+                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.build_log_fields(outgoing.confirmed, now())
                 )
             if outgoing.may_send:
                 self._send_parts(peer, outgoing, message.round)
@@ -138,8 +138,8 @@ class SnapshotCatchup:
         timer = self._outgoing_timers.pop(peer, None)
         if outgoing is not None and timer is not None and outgoing.is_all_sent:
             self._context.stats.snapshots_sent += 1
-            self._context.stats.snapshot_send_seconds.observe(timer.seconds(now()))
-            self._context.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **timer.fields(outgoing.sent, now()))
+            self._context.stats.snapshot_send_seconds.observe(timer.compute_elapsed_seconds(now()))
+            self._context.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **timer.build_log_fields(outgoing.sent, now()))
 
     # Follower side
 
@@ -183,7 +183,7 @@ class SnapshotCatchup:
             self._request_offset(peer, part, incoming.stored)
             timer, current_time = self._incoming_timer, now()
             if timer.is_due(current_time):
-                fields = timer.fields(incoming.stored, current_time)
+                fields = timer.build_log_fields(incoming.stored, current_time)
                 self._context.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
@@ -250,10 +250,10 @@ class SnapshotCatchup:
         except Exception as failure:  # noqa: BLE001  -- never continue after a partial installation
             self._node.fail(failure)
             return
-        incoming.clear()
+        incoming.delete_replaced_files()
         self._context.stats.snapshots_received += 1
-        self._context.stats.snapshot_receive_seconds.observe(self._incoming_timer.seconds(now()))
-        fields = self._incoming_timer.fields(incoming.offset, now())
+        self._context.stats.snapshot_receive_seconds.observe(self._incoming_timer.compute_elapsed_seconds(now()))
+        fields = self._incoming_timer.build_log_fields(incoming.offset, now())
         self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
         if part.term == self._raft.term:
             self._send_response(peer, wire.AppendResponse(part.term, part.state_index + 1, True, part.round))

@@ -36,9 +36,9 @@ WINDOW_BYTES: Final = 8 * PART_BYTES
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
-# has not responded for `UNANSWERED_ROUNDS_MAX` rounds.
+# has not responded for `SILENT_ROUNDS_MAX` rounds.
 STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
-UNANSWERED_ROUNDS_MAX: Final = 20
+SILENT_ROUNDS_MAX: Final = 20
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
 REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
@@ -79,7 +79,7 @@ class _RestoreRequest(NamedTuple):
 class _OutgoingState:
     stage: bytes
     outgoing: OutgoingSnapshot
-    quiet_rounds: int = 0  # rounds without a response
+    rounds_without_response: int = 0
 
 
 @dataclass(slots=True)
@@ -109,7 +109,7 @@ class RestoreCoordinator:
         self._majority_since: float | None = None
         self._outgoing: dict[str, _OutgoingState] = {}
         self._stages_by_peer: dict[str, set[bytes]] = {}
-        self._rejected_until: dict[str, float] = {}
+        self._rejected_at: dict[str, float] = {}
         self._incoming: _IncomingState | None = None
         self._stage_activity_at = now()
 
@@ -137,11 +137,11 @@ class RestoreCoordinator:
         if self.is_in_progress:
             raise ProposalRejected("another snapshot is being restored")
         if not self._stages.has(stage):
-            raise ProposalRejected("nothing is staged under this id")
+            raise ProposalRejected("no snapshot is staged under this ID")
         self._request = _RestoreRequest(stage, self._raft.term, on_settled, on_appended, on_failed)
         self._progress_at = self._stage_activity_at = now()
         self._majority_since = None
-        self._rejected_until.clear()
+        self._rejected_at.clear()
         self._node.wake()
 
     def abort(self, reason: str) -> None:
@@ -188,7 +188,9 @@ class RestoreCoordinator:
         elif len(staged_voters) >= quorum and self._node.may_propose:
             self._majority_since = current_time if self._majority_since is None else self._majority_since
             has_stragglers = any(
-                peer in members and outgoing.stage == request.stage and outgoing.quiet_rounds <= UNANSWERED_ROUNDS_MAX
+                peer in members
+                and outgoing.stage == request.stage
+                and outgoing.rounds_without_response <= SILENT_ROUNDS_MAX
                 for peer, outgoing in self._outgoing.items()
             )
             if has_stragglers and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
@@ -198,13 +200,13 @@ class RestoreCoordinator:
                 "committing the snapshot restore", node=self._context.name, holders=",".join(sorted(staged_voters))
             )
             request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage, request.on_settled))
-        elif len(voters - set(self._rejected_until)) < quorum:
+        elif len(voters - set(self._rejected_at)) < quorum:
             self.abort(
-                f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._rejected_until))}"
+                f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._rejected_at))}"
             )
         elif current_time - self._progress_at > IDLE_TIMEOUT_SECONDS:
             self.abort(
-                f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - staged_voters))}"
+                f"no majority staged the snapshot in time; it is missing on {', '.join(sorted(voters - staged_voters))}"
             )
 
     # Leader side
@@ -214,13 +216,13 @@ class RestoreCoordinator:
         for peer in list(self._outgoing):
             self._stop_sending(peer)
         self._stages_by_peer.clear()
-        self._rejected_until.clear()
+        self._rejected_at.clear()
 
     def on_disconnected(self, peer: str) -> None:
         """Reset the staging progress of a disconnected peer, which may return without its staged state."""
         self._stop_sending(peer)
         self._stages_by_peer.pop(peer, None)
-        self._rejected_until.pop(peer, None)
+        self._rejected_at.pop(peer, None)
         if self._incoming is not None and self._incoming.peer == peer:
             self._drop_incoming()  # the sender also starts over
 
@@ -258,14 +260,14 @@ class RestoreCoordinator:
         if outgoing is None:
             outgoing = self._outgoing[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
         else:
-            outgoing.quiet_rounds += 1
+            outgoing.rounds_without_response += 1
             outgoing.outgoing.count_round()
         self._send_parts(peer, outgoing, round_number)
 
     def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._context.journal.base_index:
             return None  # it is receiving a snapshot, which must precede the log entries
-        if now() - self._rejected_until.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
+        if now() - self._rejected_at.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
         needed_stages = [stage for _, stage in self._context.journal.restores]
         if self._request is not None:
@@ -287,13 +289,13 @@ class RestoreCoordinator:
         if not self._raft.is_leader or message.term != self._raft.term or progress is None:
             return
         if message.is_rejected:
-            self._rejected_until[peer] = now()
+            self._rejected_at[peer] = now()
             self._stop_sending(peer)
             self._node.wake()
             return
         if message.is_complete:
             self._progress_at = now()
-            self._rejected_until.pop(peer, None)
+            self._rejected_at.pop(peer, None)
             self._stages_by_peer.setdefault(peer, set()).add(message.stage)
             self._stop_sending(peer)
             self._node.wake()
@@ -304,7 +306,7 @@ class RestoreCoordinator:
             progress.restart(progress.acked + 1)
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage == message.stage:
-            outgoing.quiet_rounds = 0
+            outgoing.rounds_without_response = 0
             if outgoing.outgoing.acknowledge(message.offset):
                 self._progress_at = now()
                 self._send_parts(peer, outgoing, message.round)

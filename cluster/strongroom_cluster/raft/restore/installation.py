@@ -37,25 +37,25 @@ _log = structlog.get_logger("strongroom.store")
 
 # Subdirectory of the store for the incoming snapshot, and for replaced files until they are deleted.
 DRAFT_DIRECTORY: Final = "new-snapshot"
-_CHECKPOINT: Final = "checkpoint"
-_LIVE: Final = "live"
-_JOURNAL: Final = "journal"
+_CHECKPOINT_DIRECTORY: Final = "checkpoint"
+_LIVE_DIRECTORY: Final = "live"
+_JOURNAL_DIRECTORY: Final = "journal"
 _OLD_JOURNAL: Final = "old-journal"
 _OLD_CHECKPOINT: Final = "old-checkpoint"
-_INTENT: Final = "installing"
+_INTENT_FILE: Final = "installing"
 
 
 class RaftFileJournal(FileJournal):
     """The journal of a cluster node. Resetting it completes a snapshot installation."""
 
     def __init__(self, directory: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
-        self._intent = directory.path / _INTENT
+        self._intent = directory.path / _INTENT_FILE
         self._draft = directory.path / DRAFT_DIRECTORY
         super().__init__(directory.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
         """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
-        self.reset_by_rename(self._draft / _JOURNAL, self._draft / _OLD_JOURNAL, index)
+        self.reset_by_rename(self._draft / _JOURNAL_DIRECTORY, self._draft / _OLD_JOURNAL, index)
         self._intent.unlink()
         sync_directory(self._intent.parent)
 
@@ -84,7 +84,7 @@ def finish_installation(directory: StoreDirectory) -> None:
 
     A partially received snapshot is deleted; the leader resends it. Raises JournalCorrupt.
     """
-    intent = directory.path / _INTENT
+    intent = directory.path / _INTENT_FILE
     if intent.exists():
         _resume_installation(directory, intent)
     shutil.rmtree(directory.path / DRAFT_DIRECTORY, ignore_errors=True)
@@ -116,10 +116,10 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
 def _rename_to_checkpoint(directory: Path, index: int) -> None:
     """Rename the received snapshot to a checkpoint, unless that is already done."""
     draft, target = directory / DRAFT_DIRECTORY, directory / f"{CHECKPOINT_PREFIX}{index:020d}"
-    if (draft / _CHECKPOINT / DATA_FILE).exists():
+    if (draft / _CHECKPOINT_DIRECTORY / DATA_FILE).exists():
         if target.exists():
             target.rename(draft / _OLD_CHECKPOINT)
-        (draft / _CHECKPOINT).rename(target)
+        (draft / _CHECKPOINT_DIRECTORY).rename(target)
         sync_directory(directory)
 
 
@@ -191,13 +191,13 @@ class FileSnapshotWriter:
 
         Raises StoreFull without changing anything if there is no space for the intent.
         """
-        write_intent(self._directory / _INTENT, self.index)
+        write_intent(self._directory / _INTENT_FILE, self.index)
         _rename_to_checkpoint(self._directory, self.index)
-        retired = self._backend.replace_with(self._draft / _LIVE / DATA_FILE)
-        self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
+        old_file = self._backend.replace_with(self._draft / _LIVE_DIRECTORY / DATA_FILE)
+        self._executor.submit(old_file.unlink, missing_ok=True)  # slow for a large file
         self._on_installed()
 
-    def clear(self) -> None:
+    def delete_replaced_files(self) -> None:
         """Delete the replaced files once the journal has been reset."""
         self._executor.submit(self._delete_replaced_files)
 
@@ -210,8 +210,8 @@ class FileSnapshotWriter:
     def _open_draft(self) -> None:
         try:
             shutil.rmtree(self._draft, ignore_errors=True)
-            (self._draft / _CHECKPOINT).mkdir(mode=0o700, parents=True)
-            self._store = LMDBBackend(self._draft / _CHECKPOINT)
+            (self._draft / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700, parents=True)
+            self._store = LMDBBackend(self._draft / _CHECKPOINT_DIRECTORY)
         except (OSError, StorageError) as error:
             self.failure = error
 
@@ -228,7 +228,7 @@ class FileSnapshotWriter:
     def _verify_and_sync(self) -> None:
         store, self._store = self._store, None
         if store is None:
-            raise self.failure or SnapshotInvalid("there is nowhere to write")
+            raise self.failure or SnapshotInvalid("the temporary store for the snapshot is not open")
         try:
             if self.failure is not None:
                 raise self.failure
@@ -248,13 +248,15 @@ class FileSnapshotWriter:
 
     def _prepare_files(self) -> None:
         """Create all files in advance, so that the installation only has to rename them."""
-        checkpoint, live, journal = (self._draft / name for name in (_CHECKPOINT, _LIVE, _JOURNAL))
+        checkpoint, live, journal = (
+            self._draft / name for name in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY, _JOURNAL_DIRECTORY)
+        )
         (checkpoint / "lock.mdb").unlink(missing_ok=True)
         live.mkdir(mode=0o700)
         copy_file(checkpoint / DATA_FILE, live / DATA_FILE)
-        empty = FileJournal(journal)
-        empty.reset(self.index)
-        empty.close()
+        empty_journal = FileJournal(journal)
+        empty_journal.reset(self.index)
+        empty_journal.close()
         for directory in (checkpoint, live, journal, self._draft):
             sync_directory(directory)
 

@@ -181,7 +181,7 @@ class SnapshotRestorer:
     async def stop(self) -> None:
         """Abort a restore in progress if that is still possible, and wait for it to finish."""
         self._is_stopping = True
-        self._target.abort("the node stops")
+        self._target.abort("the node is stopping")
         if self._restore_task is not None:
             await asyncio.wait([self._restore_task])
         self._is_stopping = False
@@ -292,7 +292,7 @@ class SnapshotRestorer:
         )
         await self._seal_info.require_restorable(seal_records.get)
         if self._is_stopping:
-            raise StagingRejected("the node stops")
+            raise StagingRejected("the node is stopping")
         return unpacked
 
     async def _reserve_index(self) -> int:

@@ -87,7 +87,7 @@ def test_committed_entries_cannot_be_truncated(tmp_path: Path) -> None:
     for index in range(1, 6):
         journal.add(b"\x00x", index, 1)
     journal.setRaftCommitIndex(3)
-    with pytest.raises(LogDiverged, match="committed"):
+    with pytest.raises(LogDiverged, match="the commit index is"):
         journal.deleteEntriesFrom(3)
     journal.deleteEntriesFrom(4)
     with pytest.raises(LogDiverged):
@@ -206,7 +206,7 @@ def create_limited_journal(space: int, *, tears: bool = False) -> tuple[RaftJour
 
 @pytest.fixture
 def no_vote_store_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(FileVoteStore, "_reserve", lambda _self: None)
+    monkeypatch.setattr(FileVoteStore, "_reserve_space", lambda _self: None)
 
 
 @pytest.mark.usefixtures("no_vote_store_reserve")

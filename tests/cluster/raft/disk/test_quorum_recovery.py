@@ -62,17 +62,17 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "no JSON"),
-        ("\x00\xff", "no JSON"),
-        ("[" * 100_000, "no JSON|larger"),
+        ("", "not valid JSON"),
+        ("\x00\xff", "not valid JSON"),
+        ("[" * 100_000, "not valid JSON|larger"),
         ("{}", "list of 1 to"),
         ("[]", "list of 1 to"),
         ('"n0"', "list of 1 to"),
         (encode_peers(*[build_peer(f"n{number}", f"10.0.0.1:{number + 1}") for number in range(65)]), "list of 1 to"),
-        (encode_peers("n0"), "entry 1 must be an object"),
-        (encode_peers({"id": "n0"}), "entry 1 must be an object"),
-        (encode_peers({"id": 7, "address": "h:1"}), "entry 1 must be an object"),
-        (encode_peers(build_peer("")), "entry 1 must be an object"),
+        (encode_peers("n0"), "entry 1 needs the strings"),
+        (encode_peers({"id": "n0"}), "entry 1 needs the strings"),
+        (encode_peers({"id": 7, "address": "h:1"}), "entry 1 needs the strings"),
+        (encode_peers(build_peer("")), "entry 1 needs the strings"),
         (encode_peers(build_peer("n0", nonvoter=True)), 'entry 1 has the unknown key "nonvoter"'),
         (encode_peers({"id": "n0", "addr": "h:1"}), 'entry 1 has the unknown key "addr"'),
         (encode_peers(build_peer("n0", non_voter="false")), "true or false"),
@@ -83,8 +83,8 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
             "address of entry 1: a cluster address is host:port, with nothing",
         ),
         (encode_peers(build_peer("n0", "0.0.0.0:8201")), "address of entry 1"),
-        (encode_peers(build_peer("n0"), build_peer("n0", "10.0.0.2:1")), "entry 2 has the id"),
-        (encode_peers(build_peer("n0"), build_peer("n1")), "entry 2 has the id or the address"),
+        (encode_peers(build_peer("n0"), build_peer("n0", "10.0.0.2:1")), "entry 2 has a duplicate id"),
+        (encode_peers(build_peer("n0"), build_peer("n1")), "entry 2 has a duplicate id or address"),
         (encode_peers(build_peer("n1")), 'does not name this node, "n0"'),
         (encode_peers(build_peer("n0", non_voter=True)), "at least one node must be a voter"),
         (encode_peers(build_peer("n0"), build_peer("x" * 254, "10.0.0.2:1")), "too long"),
@@ -145,7 +145,7 @@ def test_recovery_resumes_after_a_crash_at_any_step(tmp_path: Path, monkeypatch:
     for now in (1001.0, 1002.0):
         begin_quorum_recovery(tmp_path, "n0", OLD, 9, now)
     recovery = load_quorum_recovery(tmp_path, OLD)
-    assert (recovery.members.voters, recovery.replaced) == ({"n0": "10.0.0.1:8201"}, 0)
+    assert (recovery.members.voters, recovery.replaced_generation) == ({"n0": "10.0.0.1:8201"}, 0)
     assert (tmp_path / "peers.json.applied").exists()
     assert not (tmp_path / "peers.json").exists()
 

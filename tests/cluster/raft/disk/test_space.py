@@ -9,11 +9,11 @@ from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
 from strongroom_cluster.membership import Members
 from strongroom_cluster.raft import messages
 from strongroom_cluster.raft.disk.space import (
+    ClusterDiskStatus,
     DiskConsumer,
-    DiskOutlook,
     DiskSpace,
     DiskStatus,
-    assess_outlook,
+    assess_cluster_disks,
     compute_reserve,
     describe_disk_shortage,
 )
@@ -65,9 +65,9 @@ def test_full_disk_is_retried_after_a_delay() -> None:
     assert space.record_write_result(DiskConsumer.JOURNAL, 10.0, is_full=True)
     assert not space.record_write_result(DiskConsumer.JOURNAL, 10.5, is_full=True)
     assert space.is_full
-    assert not space.may_try(DiskConsumer.JOURNAL, 11.4)
-    assert space.may_try(DiskConsumer.JOURNAL, 11.5)
-    assert space.may_try(DiskConsumer.STORE, 11.4)
+    assert not space.may_attempt_write(DiskConsumer.JOURNAL, 11.4)
+    assert space.may_attempt_write(DiskConsumer.JOURNAL, 11.5)
+    assert space.may_attempt_write(DiskConsumer.STORE, 11.4)
     assert not space.record_write_result(DiskConsumer.STORE, 12.0, is_full=False)
     assert space.record_write_result(DiskConsumer.JOURNAL, 12.0, is_full=False)
     assert not space.is_full
@@ -106,9 +106,9 @@ def test_reserve_scales_down_on_a_small_disk() -> None:
 def test_shortage_message_names_the_nodes_and_the_required_space() -> None:
     space = DiskSpace(compute_reserve(160 << 20))
     space.record_free_space(5 << 20)
-    assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
+    assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, which has 5 MiB"
     message = describe_disk_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
-    assert message == "with 80 MiB free on n2 and n3 they go on"
+    assert message == "80 MiB must be free on n2 and n3"
 
 
 @pytest.mark.parametrize(
@@ -134,7 +134,7 @@ def test_shortage_message_names_the_nodes_and_the_required_space() -> None:
 def test_leader_assesses_whether_a_quorum_has_disk_space(
     voters: int, own_status: DiskStatus, list_other_nodes: list[DiskStatus], is_short: bool, can_do_without: bool
 ) -> None:
-    assert assess_outlook(voters, own_status, list_other_nodes) == DiskOutlook(is_short, can_do_without)
+    assert assess_cluster_disks(voters, own_status, list_other_nodes) == ClusterDiskStatus(is_short, can_do_without)
 
 
 @pytest.mark.parametrize("part", ["journal", "store"])
@@ -247,7 +247,7 @@ def test_leader_rejects_writes_but_keeps_leadership_when_too_many_followers_have
     leader.core.abandon_proposal(leader.core.journal.last_index)
     assert find_leader(world) is leader
     assert leader.name in list_readable_nodes(world)
-    with pytest.raises(ProposalRejected, match="has space"):
+    with pytest.raises(ProposalRejected, match="with free disk space"):
         leader.core.start_leadership_transfer()
     list_other_nodes(world, leader)[0].full.clear()
     world.run_for(2)
@@ -287,7 +287,7 @@ def test_follower_with_a_full_disk_does_not_become_leader() -> None:
     fill(full)
     write(old_leader)
     world.run_for(0.2)
-    with pytest.raises(ProposalRejected, match="has space"):
+    with pytest.raises(ProposalRejected, match="with free disk space"):
         old_leader.core.start_leadership_transfer(full.name)
     full.core.receive(old_leader.name, messages.TimeoutNow(old_leader.core.raft.term))
     world.run_for(0.3)

@@ -307,7 +307,7 @@ async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_p
     await store.close()
     (tmp_path / "state").write_text(json.dumps({"boot": "another", "is_clean": False, "format": 1}))
     cut(tmp_path / "journal", 37)
-    with pytest.raises(StoreCorrupt, match=r"no other node has the rest.*peers\.json"):
+    with pytest.raises(StoreCorrupt, match=r"no other node has the missing entries.*peers\.json"):
         open_raft_store(tmp_path, settings)
     (tmp_path / "peers.json").write_text(json.dumps([{"id": "n0", "address": "127.0.0.1:1"}]))
     for _ in range(2):  # the operator's recovery persists across restarts

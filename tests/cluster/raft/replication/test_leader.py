@@ -66,7 +66,7 @@ def test_leadership_is_not_transferred_to_a_learner_a_non_member_or_a_disconnect
     offline, online = paused.followers
     paused.leader.on_disconnected(offline.name)
     for name in (paused.learners[0].name, "n9", offline.name):
-        with pytest.raises(ProposalRejected, match="no voter"):
+        with pytest.raises(ProposalRejected, match="no connected voter"):
             paused.leader.start_leadership_transfer(name)
     assert paused.leader.start_leadership_transfer() == online.name
 

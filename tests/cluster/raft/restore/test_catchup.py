@@ -48,7 +48,7 @@ class Writer:
             raise self.install_error
         self.events.append("install")
 
-    def clear(self) -> None:
+    def delete_replaced_files(self) -> None:
         self.events.append("clear")
 
     def close(self) -> None:

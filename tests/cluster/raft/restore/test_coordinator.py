@@ -106,7 +106,7 @@ def test_writes_are_rejected_only_between_append_and_apply_of_the_restore_entry(
 def test_restore_needs_the_leader_a_staged_state_and_no_other_restore() -> None:
     world = build_fault_free_world()
     leader_node = wait_for_leader(world)
-    with pytest.raises(ProposalRejected, match="nothing is staged"):
+    with pytest.raises(ProposalRejected, match="no snapshot is staged"):
         leader_node.core.restoration.begin(STAGE, print, print, print)
     RestoreRequest(world, leader_node)
     with pytest.raises(ProposalRejected, match="another"):
@@ -227,7 +227,7 @@ def test_restore_without_progress_times_out() -> None:
     world.post = post
     restore = RestoreRequest(world, leader_node)
     world.run_for(coordinator.IDLE_TIMEOUT_SECONDS + 1)
-    assert "no majority took the snapshot in time" in restore.reason
+    assert "no majority staged the snapshot in time" in restore.reason
     assert all(name in restore.reason for name in world.nodes if name != leader_node.name)
     assert not restore.index
     write(leader_node, 5)

@@ -241,7 +241,7 @@ async def test_sealing_aborts_a_restore(node, archive, stage, monkeypatch):
         await asyncio.sleep(0)
     await node.core.seal_manager.seal()
     gate.set()
-    with pytest.raises(Exception, match=r"sealed|stops"):
+    with pytest.raises(Exception, match=r"sealed|is stopping"):
         await request_task
     assert list_staged_files(node) == []
     await node.unseal()
