@@ -11,7 +11,7 @@ REASON_HEADER: Final = "X-Strongroom-Reason"
 POLL_INTERVAL_SECONDS: Final = 2.0
 """People approve within minutes, and each poll is audited."""
 WITHDRAW_TIMEOUT_SECONDS: Final = 2.0
-"""A withdrawal delays a shutdown, and a request that is left behind only expires."""
+"""Short, because a withdrawal delays shutdown, and a request that is not withdrawn simply expires."""
 
 
 class PendingRequest(NamedTuple):

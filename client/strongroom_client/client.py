@@ -222,20 +222,20 @@ class Client(Session):
         try:
             return _parse_version(path, await self.request("PUT", api_path, body))
         except OutcomeUnknown as error:
-            unknown = error
+            unknown_outcome = error
         try:
             return _parse_version(path, await self.request("PUT", api_path, body, idempotent=True))
         except RequestRejected as error:
             if not any("check-and-set" in message for message in error.errors):
-                raise unknown from None
+                raise unknown_outcome from None
             conflict = error
         try:
-            winner = await self._read(path, cas + 1)
+            stored_version = await self._read(path, cas + 1)
         except RequestRejected:
-            raise unknown from None
-        if dict(winner) != read_json(encode_json(data)):
+            raise unknown_outcome from None
+        if dict(stored_version) != read_json(encode_json(data)):
             raise conflict
-        return Secret(path, parse_envelope({}), winner.metadata, winner.metadata)
+        return Secret(path, parse_envelope({}), stored_version.metadata, stored_version.metadata)
 
 
 _NOT_OPEN: Final = "the client is not open; use it in `async with`"

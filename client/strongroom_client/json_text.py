@@ -32,7 +32,7 @@ def read_json(text: str | bytes) -> Any:
 
 
 def _reject_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no number in JSON")
+    raise ValueError(f"{name} is not a valid JSON number")
 
 
 def write_json(value: Any, indent: str = "") -> str:
@@ -53,13 +53,13 @@ def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
     else:
         is_map = isinstance(value, dict)
         inner_indent = line + indent
-        before = ("{" if is_map else "[") + inner_indent
+        separator = ("{" if is_map else "[") + inner_indent
         for item in value:
-            chunks.append(before)
+            chunks.append(separator)
             if is_map:
                 chunks.append(_ENCODE_TEXT(str(item)) + (": " if indent else ":"))
             _write_value(value[item] if is_map else item, chunks, indent, inner_indent)
-            before = "," + inner_indent
+            separator = "," + inner_indent
         chunks.append(line + ("}" if is_map else "]"))
 
 

@@ -225,7 +225,7 @@ class Session:
     def open_long_poll(
         self, path: str, body: Any, token: str, idle_seconds: float
     ) -> contextlib.AbstractAsyncContextManager[ResponseStream]:
-        """Send a POST once and yield its response, which may take any time but never be silent for longer."""
+        """Send a POST once and yield its response, which has no timeout except `idle_seconds` between chunks."""
         check_token(token)
         endpoint = self._endpoints[0]
         request = endpoint.build_request("POST", path, encode_json(body), None, token, "")
@@ -305,8 +305,8 @@ def build_error(method: str, path: str, response: Response, *, is_unknown: bool 
     errors, is_raw = extract_errors(response)
     errors = [] if is_raw else errors
     reason = " ".join("; ".join(errors).split())[:MESSAGE_LENGTH_MAX]
-    kind = OutcomeUnknown if is_unknown else NotFound if response.status == 404 else RequestRejected
-    return kind(
+    error_type = OutcomeUnknown if is_unknown else NotFound if response.status == 404 else RequestRejected
+    return error_type(
         f"{method} {path}: status {response.status}" + (f": {reason}" if reason else ""),
         status=response.status,
         errors=errors,

@@ -68,7 +68,7 @@ class WatchEntry:
 
 
 class Subscription:
-    """Says when to read a path. Call `wait` before the first read too, so that no change can be missed.
+    """Signals when to read a path. Call `wait` before the first read too, so that no change can be missed.
 
     For a lease, `wait` returns only after it was revoked or has expired.
     """

@@ -64,7 +64,7 @@ class Transaction:
     def __enter__(self) -> Self:
         """Enter the block. Raises TransactionClosed if the transaction is already open or submitted."""
         if self._state.is_open or self._state.committed is not None:
-            raise TransactionClosed("a transaction has one block")
+            raise TransactionClosed("a transaction can be entered only once")
         self._state.is_open = True
         return self
 
@@ -96,10 +96,10 @@ class Transaction:
         changes = []
         for key, value in self._state.writes.values.items():
             if key in in_flight:
-                before = -1 if (previous := in_flight[key]) is None else len(previous)
+                old_size = -1 if (previous := in_flight[key]) is None else len(previous)
             else:
-                before = -1 if (record := get_record(key)) is None else len(record) - BODY_OFFSET - OVERHEAD_BYTES
-            changes.append((key.decode(), before, -1 if value is None else len(value)))
+                old_size = -1 if (record := get_record(key)) is None else len(record) - BODY_OFFSET - OVERHEAD_BYTES
+            changes.append((key.decode(), old_size, -1 if value is None else len(value)))
         return changes
 
     @property
@@ -119,13 +119,13 @@ class Transaction:
     def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value as this transaction sees it. Only applied values are cached."""
         self._require_open()
-        full = self._prefix + path
-        key = full.encode("utf-8", "surrogatepass")  # an invalid key is in no overlay, and is rejected below
+        full_path = self._prefix + path
+        key = full_path.encode("utf-8", "surrogatepass")  # an invalid key is in no overlay, and is rejected below
         for overlay in (self._state.writes, self._barrier.in_flight):
             if key in overlay.values:
                 value = overlay.values[key]
                 return None if value is None else decode(value)
-        return self._barrier.root_view.get_checked(full, decode)
+        return self._barrier.root_view.get_checked(full_path, decode)
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
@@ -189,7 +189,7 @@ class Transaction:
         """
         state = self._state
         if state.is_open:
-            raise TransactionClosed("commit comes after the block")
+            raise TransactionClosed("commit must be called after the with block")
         if state.committed is None:
             return 0
         return await state.committed
@@ -211,4 +211,4 @@ class Transaction:
 
     def _require_open(self) -> None:
         if not self._state.is_open:
-            raise TransactionClosed("a transaction is used inside its block only")
+            raise TransactionClosed("a transaction can be used only inside its with block")

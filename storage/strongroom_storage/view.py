@@ -71,36 +71,38 @@ class StorageView:
 
         Pass the same `decode` each time (a module-level function, not a new lambda), or the cache always misses.
         """
-        full = self.prefix + path
+        full_path = self.prefix + path
         backend = self._backend
-        entry = self._cached.get(full)
+        entry = self._cached.get(full_path)
         if entry is None:
-            if self._absences.get(full) == backend.epoch:
+            if self._absences.get(full_path) == backend.epoch:
                 return None
         elif entry[2] == decode:
             if entry[0] == backend.epoch:
                 value: T = entry[3]
                 return value
-            record = backend.get(full.encode())
+            record = backend.get(full_path.encode())
             if record is not None and read_record_index(record) == entry[1]:
-                self._cached[full] = (backend.epoch, entry[1], decode, entry[3])
+                self._cached[full_path] = (backend.epoch, entry[1], decode, entry[3])
                 cached_value: T = entry[3]
                 return cached_value
-        return self._decode_and_cache(full, decode)
+        return self._decode_and_cache(full_path, decode)
 
     def forget(self, path: str) -> None:
         """Evict the cached value of a path that will not be read again."""
         self._cached.pop(self.prefix + path, None)
 
-    def _decode_and_cache(self, full: str, decode: Callable[[bytes], T]) -> T | None:
+    def _decode_and_cache(self, full_path: str, decode: Callable[[bytes], T]) -> T | None:
         self._barrier.require_unsealed()
-        key = encode_key(full)
+        key = encode_key(full_path)
         record = self._backend.get(key)
         if record is None:
-            self._barrier.checked.record_absence(full, self._backend.epoch)
+            self._barrier.checked.record_absence(full_path, self._backend.epoch)
             return None
         value = decode(self._barrier.open(key, record))
-        self._barrier.checked.store(full, self._backend.epoch, read_record_index(record), decode, value, len(record))
+        self._barrier.checked.store(
+            full_path, self._backend.epoch, read_record_index(record), decode, value, len(record)
+        )
         return value
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:

@@ -15,13 +15,13 @@ class _WrappedAppRoleLogin:
     def __init__(self, role_id: Credential, secret_id: Credential, mount: str, wrapping_path: str) -> None:
         self._role_id, self._secret_id = role_id, secret_id
         self._mount, self._wrapping_path = mount, wrapping_path.strip("/")
-        self._spent_token = ""
+        self._used_wrapping_token = ""
         """The last wrapping token that was unwrapped or found unusable. It is never sent again."""
         self._unwrapped_secret_id = ""
 
     async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
         role_id, wrapping_token = self._role_id.read(), self._secret_id.read()
-        if wrapping_token != self._spent_token:
+        if wrapping_token != self._used_wrapping_token:
             self._unwrapped_secret_id = await self._unwrap(session, wrapping_token)
         secret_id = self._unwrapped_secret_id
         if not secret_id:
@@ -34,7 +34,7 @@ class _WrappedAppRoleLogin:
             lookup = await session.request("PUT", "sys/wrapping/lookup", {"token": token}, token="", idempotent=True)
             creation_path = str(lookup.data().get("creation_path") or "")
             if creation_path.strip("/") != self._wrapping_path:
-                self._spent_token = token
+                self._used_wrapping_token = token
                 raise CredentialsUnavailable(
                     f"the wrapping token{self._describe_source()} was created at {creation_path!r}, not at "
                     f"{self._wrapping_path!r}; it may have been substituted, and was not unwrapped"
@@ -43,12 +43,12 @@ class _WrappedAppRoleLogin:
         except RequestRejected as error:
             if error.is_transient:
                 raise
-            self._spent_token = token
+            self._used_wrapping_token = token
             raise CredentialsUnavailable(
                 f"the wrapped secret ID{self._describe_source()} has expired or was already unwrapped; if it has not "
                 "expired, someone else may have read it"
             ) from error
-        self._spent_token = token
+        self._used_wrapping_token = token
         return str(response.data().get("secret_id") or "")
 
     def _describe_source(self) -> str:

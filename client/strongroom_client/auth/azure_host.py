@@ -103,8 +103,8 @@ def _query_metadata(path: str, query: Mapping[str, str], environment: Mapping[st
     if status == 200 and isinstance(document, dict):
         return document
     reason = _shorten(document.get("error_description") or document.get("error")) if isinstance(document, dict) else ""
-    kind = AzureIdentityUnreachable if status in _TRANSIENT_STATUSES or status >= 500 else CredentialsUnavailable
-    raise kind(f"Azure's instance metadata service responded with status {status}: {reason or 'no JSON object'}")
+    error_type = AzureIdentityUnreachable if status in _TRANSIENT_STATUSES or status >= 500 else CredentialsUnavailable
+    raise error_type(f"Azure's instance metadata service responded with status {status}: {reason or 'no JSON object'}")
 
 
 def _fetch_library_token(source: str, scope: str, client_id: str, authority: str) -> tuple[str, float]:
@@ -130,8 +130,8 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
     except (exceptions.AzureError, ValueError, OSError) as error:
         transport_errors = (exceptions.ServiceRequestError, exceptions.ServiceResponseError)
         is_transient = any(isinstance(cause, transport_errors) for cause in (error, error.__cause__))
-        kind = AzureIdentityUnreachable if is_transient else CredentialsUnavailable
-        raise kind(f"cannot obtain an Azure token with {source}: {_shorten(error)}") from None
+        error_type = AzureIdentityUnreachable if is_transient else CredentialsUnavailable
+        raise error_type(f"cannot obtain an Azure token with {source}: {_shorten(error)}") from None
     return token.token, token.expires_on - time.time()
 
 

@@ -9,7 +9,7 @@ from strongroom_client.decoding import decode_document, detect_bom
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
 
-_SEQUENCE: Final = b"\x30"
+_DER_SEQUENCE_TAG: Final = b"\x30"
 """The first byte of DER data; PEM never starts with it."""
 
 
@@ -45,7 +45,7 @@ def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
     """Trust the certificates in a file: DER, or PEM, which may have a byte-order mark or CR line endings."""
     content = _read_file(path)
     try:
-        if content.startswith(_SEQUENCE):
+        if content.startswith(_DER_SEQUENCE_TAG):
             context.load_verify_locations(cadata=content)
         elif detect_bom(content):  # OpenSSL would skip the first certificate, or all of them
             context.load_verify_locations(cadata=_strip_non_ascii(_decode_file(content, path)))
@@ -67,10 +67,10 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
         content = _read_file(path)
         if bom := detect_bom(content):
             raise _build_load_error(f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one")
-        if b"\r" in content and b"\n" not in content and not content.startswith(_SEQUENCE):
+        if b"\r" in content and b"\n" not in content and not content.startswith(_DER_SEQUENCE_TAG):
             raise _build_load_error(f"the lines of {path} end in CR alone: convert them to LF")
-        if (fault := diagnose_pem(content, path, label)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
-            raise _build_load_error(fault)
+        if (diagnosis := diagnose_pem(content, path, label)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
+            raise _build_load_error(diagnosis)
     try:
         context.load_cert_chain(cert, key)
     except ssl.SSLError as error:

@@ -65,8 +65,8 @@ class Autopilot:
             stored = tx.get_checked(_PATH, _decode_config) or AutopilotConfig()
             fields = {name: getattr(stored, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
-            if fault := config.find_error():
-                raise BadRequest(fault)
+            if validation_error := config.find_error():
+                raise BadRequest(validation_error)
             tx.put(_PATH, msgpack.encode(config))
         await tx.commit()
 

@@ -25,7 +25,7 @@ ROTATION_INTERVAL_SECONDS: Final = 365 * 86_400.0
 TRUST_DELAY_SECONDS: Final = 86_400.0
 """Members of the first release do not report trust. They are assumed to trust a new CA after this generous delay."""
 
-_VIEW: Final = "core/raft/"
+_PREFIX: Final = "core/raft/"
 _PATH: Final = "authorities"
 
 
@@ -44,7 +44,7 @@ class StoredCA(Struct, frozen=True):
 
     def __repr__(self) -> str:
         """Omit the key."""
-        return f"<StoredAuthority {self.created_at:.0f}>"
+        return f"<StoredCA {self.created_at:.0f}>"
 
 
 def find_signing_ca(cas: Sequence[StoredCA]) -> StoredCA:
@@ -75,9 +75,9 @@ def advance_rotation(cas: tuple[StoredCA, ...], members: Collection[NodeRecord],
     latest, signing_ca = cas[-1], find_signing_ca(cas)
     if signing_ca is not cas[0] and all(member.issuing_ca == signing_ca.name for member in members):
         return cas[cas.index(signing_ca) :]
-    is_settled = now - latest.created_at >= TRUST_DELAY_SECONDS
+    is_past_trust_delay = now - latest.created_at >= TRUST_DELAY_SECONDS
     if not latest.is_signing and all(
-        member.trusted_ca == latest.name or (is_settled and not member.trusted_ca) for member in members
+        member.trusted_ca == latest.name or (is_past_trust_delay and not member.trusted_ca) for member in members
     ):
         return (*cas[:-1], replace(latest, is_signing=True))
     return cas
@@ -87,7 +87,7 @@ class ClusterCAStore:
     """Stores and rotates the cluster's CAs. `now` returns Unix seconds."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
-        self._view = barrier.view(_VIEW)
+        self._view = barrier.view(_PREFIX)
         self._now = now
 
     @property
@@ -119,7 +119,7 @@ class ClusterCAStore:
 
     def build_rotated_record(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""
-        return {_VIEW + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca(), self._now()))}
+        return {_PREFIX + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca(), self._now()))}
 
     async def replace(self) -> None:
         """Start a CA rotation now. Call on the active node."""
@@ -142,11 +142,11 @@ class ClusterCAStore:
             return
         with self._view.transaction() as tx:
             stored = tx.get_checked(_PATH, _decode_cas) or ()
-            after = advance_rotation(stored, members, self._now()) if stored else stored
-            tx.put(_PATH, msgpack.encode(after))
+            rotated_cas = advance_rotation(stored, members, self._now()) if stored else stored
+            tx.put(_PATH, msgpack.encode(rotated_cas))
         await tx.commit()
-        if len(after) < len(stored):
-            _log.info("old cluster CA retired and no longer trusted", trusted=len(after))
+        if len(rotated_cas) < len(stored):
+            _log.info("old cluster CA retired and no longer trusted", trusted=len(rotated_cas))
 
     def _generate_ca(self) -> StoredCA:
         ca = generate_ca(self._now())

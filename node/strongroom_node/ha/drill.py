@@ -41,7 +41,7 @@ PROBE_TIMEOUT_SECONDS: Final = 2.0
 RETRY_INTERVAL_SECONDS: Final = 0.1
 EXPIRY_POLL_SECONDS: Final = 1.0
 _KEY: Final = "drill"
-_RESTORING: Final = "a snapshot is being restored"
+_RESTORING_MESSAGE: Final = "a snapshot is being restored"
 
 
 class DrillCluster(Protocol):
@@ -76,7 +76,7 @@ class DrillCluster(Protocol):
         ...
 
 
-class MountMoves(Protocol):
+class MountOperations(Protocol):
     """Enables and disables mounts."""
 
     async def enable(self, mount: Mount) -> None:
@@ -97,7 +97,7 @@ class Drills:
     def __init__(
         self,
         cluster: DrillCluster,
-        mount_manager: MountMoves,
+        mount_manager: MountOperations,
         find_mount: Callable[[str], Mount | None],
         now: Callable[[], float],
     ) -> None:
@@ -179,7 +179,7 @@ class Drills:
     async def _find_blocker_and_standbys(self) -> tuple[str, Mapping[str, str]]:
         """Return what blocks a drill, and the standbys that must stay up during it."""
         if self._cluster.restorer.is_busy:
-            return _RESTORING, {}
+            return _RESTORING_MESSAGE, {}
         if blocker := find_cooldown_blocker(self.read_latest(), self._now()):
             return blocker, {}
         standbys = self._cluster.list_standbys()
@@ -233,7 +233,7 @@ class Drills:
         if not self._cluster.store.log.is_active or self._cluster.store.barrier.is_sealed:
             return f"node {self.node_id} lost leadership before the fault"
         if self._cluster.restorer.is_busy:
-            return _RESTORING
+            return _RESTORING_MESSAGE
         return "" if self.read_latest() == record else "the operator cancelled it"
 
     async def _inject_fault(self, record: DrillRecord, standbys: Mapping[str, str]) -> str:

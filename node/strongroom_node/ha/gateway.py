@@ -196,7 +196,7 @@ class Gateway:
         """Handle a request locally, against state that is verified to be current.
 
         A standby obtains a read index first. The active node has all writes unless it has lost leadership, so it
-        handles the request and confirms its leadership concurrently. A committed write is proof in itself, because only
+        handles the request and confirms its leadership concurrently. A committed write needs no confirmation: only
         the leader can commit it. Raises NotActive if nothing was written and another node must handle the request.
         """
         confirmation: asyncio.Future[int | None] | None = None
@@ -214,7 +214,7 @@ class Gateway:
             response = await self._run(request)
         except NotActive as error:
             if not request_writes.has_no_effect:
-                raise CommitUnknown("this node lost leadership half-way") from error
+                raise CommitUnknown("this node lost leadership during the request") from error
             raise
         except LogBusy:
             raise  # reveals nothing about the state, and a full disk may prevent confirming leadership

@@ -20,7 +20,7 @@ _INDEX_KEY: Final = istr(INDEX_HEADER)  # an `istr` is not lowercased again for 
 INCONSISTENT_HEADER: Final = "X-Vault-Inconsistent"
 _CHARACTERS_MAX: Final = 512
 _DIGITS_MAX: Final = 19
-_PARTS: Final = 5
+_FIELD_COUNT: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +59,11 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
         return _NO_REQUIRED_INDEX
     try:
         text = base64.b64decode(value[:_CHARACTERS_MAX], validate=True).decode("ascii")
-        state, _, check = text.rpartition(":")
+        state, _, checksum = text.rpartition(":")
         version, cluster, index, _, *_more = (*state.split(":"), "")
-        is_well_formed = version == "v1" and int(check, 16) == crc32(state.encode()) and text.count(":") == _PARTS - 1
+        is_well_formed = (
+            version == "v1" and int(checksum, 16) == crc32(state.encode()) and text.count(":") == _FIELD_COUNT - 1
+        )
     except ValueError as error:
         raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued") from error
     if not (is_well_formed and index.isdigit() and len(index) <= _DIGITS_MAX):

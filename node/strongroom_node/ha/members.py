@@ -104,7 +104,7 @@ class Membership:
 
     def _require_member(self, node_id: str) -> None:
         if node_id not in self._log.members:
-            raise BadRequest(f'"{node_id[:128]}" is no member of the cluster')
+            raise BadRequest(f'"{node_id[:128]}" is not a member of the cluster')
 
     async def _transfer_leadership_if_self(self, node_id: str) -> None:
         """Transfer leadership if `node_id` is this node, then raise NotActive so that the new leader is called."""
@@ -114,4 +114,4 @@ class Membership:
             raise BadRequest("the last voter cannot be removed or demoted")
         if not await self._log.transfer_leadership():
             raise Unavailable("no other voter could take over from this node")
-        raise NotActive("leadership was handed over")
+        raise NotActive("leadership was transferred")

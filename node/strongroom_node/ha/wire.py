@@ -80,7 +80,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
     if len(data) > PAYLOAD_BYTES_MAX:
         raise WireInvalid("a forwarded request is too large")
     if data[:1] < _FIRST_RELEASE_HEADER:
-        raise WireInvalid("a forwarded request has a wrong shape")
+        raise WireInvalid("a forwarded request is malformed")
     try:
         wire_request = _decode(data)
         fields = wire_request.data
@@ -89,7 +89,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
         elif fields is None:
             fields = msgspec.json.decode(wire_request.body, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise WireInvalid("a forwarded request has a wrong shape") from error
+        raise WireInvalid("a forwarded request is malformed") from error
     request = Request(*msgspec.structs.astuple(wire_request))
     request.data, request.headers = fields, CIMultiDictProxy(CIMultiDict(wire_request.headers))
     if wire_request.data is None and defer_body is not None:

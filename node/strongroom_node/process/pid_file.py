@@ -24,7 +24,7 @@ class PidFile:
         with os.fdopen(os.open(self._path, _FLAGS, 0o600), "w") as file:
             status = os.fstat(file.fileno())
             if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
-                raise OSError(errno.EINVAL, "the pid file is no plain file", str(self._path))
+                raise OSError(errno.EINVAL, "the pid file is not a regular file", str(self._path))
             file.truncate(0)
             file.write(f"{os.getpid()}\n")
             os.fchmod(file.fileno(), 0o644)

@@ -84,7 +84,7 @@ def make(
             raise ValueError(f"{name} or {variable} must be set to the name that Kubernetes gave")
     host, port = environ.get("KUBERNETES_SERVICE_HOST", ""), environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
-        raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this is no pod")
+        raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this process is not running in a pod")
     base = web.parse_base_url(f"https://{f'[{host}]' if ':' in host else host}:{port}")
     path = f"/api/v1/namespaces/{names['namespace']}/pods/{names['pod_name']}"
     return KubernetesRegistration(base, path, endpoint.version, directory)

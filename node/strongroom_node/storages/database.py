@@ -103,10 +103,10 @@ def _build_settings(config: ServerConfig, dialect: DatabaseDialect, stored_id: s
     """Build the storage settings from the configuration. Raises ConfigInvalid or ClusterError."""
     storage = config.storage
     settings = {} if storage is None else storage.settings
-    first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
-    if first is None:
+    tcp_listener = next((listener for listener in config.listeners if listener.type == "tcp"), None)
+    if tcp_listener is None:
         raise ConfigInvalid(f'storage "{dialect.name}" needs a listener "tcp" with a cluster_address')
-    host, port = split_address(first.cluster_address)
+    host, port = split_address(tcp_listener.cluster_address)
     return DatabaseSettings(
         validate_node_id(settings.get("node_id") or stored_id),
         host,
@@ -125,7 +125,7 @@ def _choose_advertised_address(config: ServerConfig, port: int) -> str:
         try:
             host = urlsplit(config.api_addr).hostname or ""
         except ValueError:
-            raise ConfigInvalid(f"api_addr is no URL: {config.api_addr}") from None
+            raise ConfigInvalid(f"api_addr is not a URL: {config.api_addr}") from None
         address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     host = address.rpartition(":")[0]
     if host.strip("[]") in _WILDCARDS:

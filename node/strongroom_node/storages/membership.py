@@ -30,10 +30,10 @@ VOTER_FILE: Final = "ballot-of"
 
 def build_raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
     """Build the Raft settings of this node. Raises ConfigInvalid."""
-    first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
-    if first is None:
+    tcp_listener = next((listener for listener in config.listeners if listener.type == "tcp"), None)
+    if tcp_listener is None:
         raise ConfigInvalid('storage "raft" needs a listener "tcp" with a cluster_address')
-    host, port = split_address(first.cluster_address)
+    host, port = split_address(tcp_listener.cluster_address)
     if not config.cluster_addr:
         raise ConfigInvalid('storage "raft" needs cluster_addr, the address that other nodes dial')
     try:
@@ -77,8 +77,8 @@ def _read_pem(text: str, file: str, pem_type: str) -> str:
     """Return PEM from the configuration, or from the file that it names. Raises ConfigInvalid."""
     if text or not file:
         return text
-    if fault := diagnose_pem_file(Path(file), pem_type):
-        raise ConfigInvalid(f"retry_join: {fault}")
+    if diagnosis := diagnose_pem_file(Path(file), pem_type):
+        raise ConfigInvalid(f"retry_join: {diagnosis}")
     return Path(file).read_text(encoding="ascii", errors="ignore")  # only comments can be non-ASCII
 
 

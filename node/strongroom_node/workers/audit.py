@@ -28,7 +28,7 @@ class AuditForwarder:
         self._future: WriteFuture | None = None
         self._send_task: asyncio.Task[None] | None = None
 
-    def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- never, in a worker
+    def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- always False here
         """Queue records for the core process; see `RecordWriter`."""
         self._queued.extend(records)
         if self._future is None:

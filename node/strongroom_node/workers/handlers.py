@@ -83,8 +83,8 @@ class WorkerHandlers:
 
     def accept_returned_connection(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
-        number, peer = decode_connection(message)
-        self._listeners[number].adopt_connection(client, peer, is_internal=True)
+        listener_index, peer = decode_connection(message)
+        self._listeners[listener_index].adopt_connection(client, peer, is_internal=True)
 
     def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""
@@ -107,11 +107,11 @@ class WorkerHandlers:
         return pack_response(response, request.index)
 
     async def _handle_local_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
-        number, method, headers, path, query, body = msgpack.decode(
+        listener_index, method, headers, path, query, body = msgpack.decode(
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
         head = RequestHead(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
-        response = self._listeners[number].responder.handle_local_endpoint(head, body, path, query)
+        response = self._listeners[listener_index].responder.handle_local_endpoint(head, body, path, query)
         return pack_response(response if isinstance(response, EncodedResponse) else await response)
 
     async def _build_startup_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:

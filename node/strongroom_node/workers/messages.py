@@ -78,7 +78,7 @@ class StartupSettings(msgspec.Struct, frozen=True):
 
     def __repr__(self) -> str:
         """Omit the root key."""
-        return f"<orders for {self.store}>"
+        return f"<StartupSettings for {self.store}>"
 
 
 class WorkerLogMessage(msgspec.Struct, array_like=True):

@@ -176,9 +176,13 @@ class WorkerResponder(Responder):
     """A worker's responder. The core process handles requests for the node's own status."""
 
     def __init__(
-        self, pipeline: WorkerPipeline, settings: ListenerSettings, number: int, return_connection: DispatchConnection
+        self,
+        pipeline: WorkerPipeline,
+        settings: ListenerSettings,
+        listener_index: int,
+        return_connection: DispatchConnection,
     ) -> None:
-        """Initialize the responder for the node's listener with index `number`.
+        """Initialize the responder for the node's listener with index `listener_index`.
 
         `return_connection` hands a connection to the core process.
         """
@@ -186,7 +190,7 @@ class WorkerResponder(Responder):
         self._gateway = cast("Gateway", pipeline.dispatcher.gateway)  # a worker always has one
         self._poll_changes = pipeline.poll_changes
         self._namespaces = pipeline.namespaces.store
-        self._number = number
+        self._listener_index = listener_index
         self._return_connection = return_connection
 
     def start_response(
@@ -240,7 +244,9 @@ class WorkerResponder(Responder):
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Forward a request for a node-local endpoint to the core process."""
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}
-        return self._forward_local_request(msgpack.encode((self._number, head.method, headers, path, query, body)))
+        return self._forward_local_request(
+            msgpack.encode((self._listener_index, head.method, headers, path, query, body))
+        )
 
     async def _forward_local_request(self, payload: bytes) -> EncodedResponse:
         try:

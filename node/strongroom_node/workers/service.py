@@ -109,9 +109,12 @@ class WorkerService:
         self._pipeline = pipeline = build_pipeline(
             mirror, startup.core, self._sender, self._metrics, self._shared_memory.buckets
         )
-        for number, encoded in enumerate(startup.settings.listeners):
+        for listener_index, encoded in enumerate(startup.settings.listeners):
             responder = WorkerResponder(
-                pipeline, deserialize_listener(encoded), number, partial(self._return_connection, number)
+                pipeline,
+                deserialize_listener(encoded),
+                listener_index,
+                partial(self._return_connection, listener_index),
             )
             listener = Listener(responder)
             listener.start_without_socket()
@@ -121,7 +124,7 @@ class WorkerService:
 
     async def _serve(self) -> None:
         self._background.start("watchdog", StallWatchdog(self._metrics.record_stall).run)
-        self._background.start("look", self._poll_store)
+        self._background.start("poll store", self._poll_store)
         self._background.start("report", self._report_periodically)
         tuning.tune_interpreter()
         self._channel.send(READY)
@@ -198,8 +201,8 @@ class WorkerService:
 
     def _handle_message(self, message: bytes, client: socket.socket | None) -> None:
         if client is not None:
-            number, peer = decode_connection(message)
-            self._listeners[number].adopt_connection(client, peer)
+            listener_index, peer = decode_connection(message)
+            self._listeners[listener_index].adopt_connection(client, peer)
         elif message == SETTINGS_CHANGED:
             self._background.start("settings", self._reload_settings)
         elif message == SEAL:

@@ -33,7 +33,7 @@ class AEAD:
     def seal(self, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt and return nonce | ciphertext | tag. Raises KeyTermExhausted after 2**32 messages."""
         if self.sealed >= MESSAGES_MAX:
-            raise KeyTermExhausted("the key has sealed 2**32 messages and must be rotated")
+            raise KeyTermExhausted("the key has encrypted 2**32 messages and must be rotated")
         self.sealed += 1
         nonce = random_bytes(NONCE_BYTES)
         return nonce + self._encrypt(nonce, plaintext, associated_data)

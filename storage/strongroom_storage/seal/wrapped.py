@@ -52,11 +52,11 @@ def read_wrapped_key(envelope: bytes) -> WrappedKey:
 
 def open_wrapped(data_key: bytes, envelope: bytes) -> bytes:
     """Decrypt an envelope. Raises UnwrapFailed if the data key is wrong or the envelope was modified."""
-    _, body_at = _parse_envelope(envelope)
+    _, body_offset = _parse_envelope(envelope)
     if len(data_key) != DATA_KEY_BYTES:
-        raise UnwrapFailed("the seal's service returned something that is no data key")
+        raise UnwrapFailed("the seal's service returned an invalid data key")
     try:
-        return AEAD(data_key).open(envelope, envelope[:body_at], body_at)
+        return AEAD(data_key).open(envelope, envelope[:body_offset], body_offset)
     except FrameInvalid:
         raise UnwrapFailed("message authentication failed") from None
 
@@ -65,13 +65,13 @@ def _parse_envelope(envelope: bytes) -> tuple[WrappedKey, int]:
     if not envelope.startswith(_MAGIC):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)
     try:
-        name_at = len(_MAGIC) + 1
-        length_at = name_at + envelope[name_at - 1]
-        key_at = length_at + _LENGTH.size
-        body_at = key_at + _LENGTH.unpack_from(envelope, length_at)[0]
-        name = envelope[name_at:length_at].decode()
+        name_offset = len(_MAGIC) + 1
+        length_offset = name_offset + envelope[name_offset - 1]
+        key_offset = length_offset + _LENGTH.size
+        body_offset = key_offset + _LENGTH.unpack_from(envelope, length_offset)[0]
+        name = envelope[name_offset:length_offset].decode()
     except (IndexError, ValueError, error):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE) from None
-    if body_at > len(envelope):
+    if body_offset > len(envelope):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)
-    return WrappedKey(name, envelope[key_at:body_at]), body_at
+    return WrappedKey(name, envelope[key_offset:body_offset]), body_offset

@@ -147,7 +147,7 @@ async def test_no_node_joins_or_changes_its_voter_status_during_a_restore(active
 
 async def test_voter_status_of_a_non_member_cannot_be_changed(active):
     for change in (active.membership.promote, active.membership.demote):
-        with pytest.raises(BadRequest, match="is no member"):
+        with pytest.raises(BadRequest, match="is not a member"):
             await change("stranger")
 
 

@@ -164,7 +164,7 @@ async def test_kubernetes_selects_the_active_pod_by_labels(pods, tmp_path):
             {"VAULT_K8S_NAMESPACE": "a", "VAULT_K8S_POD_NAME": "../b", "KUBERNETES_SERVICE_HOST": "h"},
             "VAULT_K8S_POD_NAME",
         ),
-        ({"VAULT_K8S_NAMESPACE": "a", "VAULT_K8S_POD_NAME": "b"}, "this is no pod"),
+        ({"VAULT_K8S_NAMESPACE": "a", "VAULT_K8S_POD_NAME": "b"}, "not running in a pod"),
     ],
 )
 def test_incomplete_kubernetes_environment_is_rejected(environ, reason):

@@ -118,7 +118,7 @@ async def request_seal_status(target: JoinTarget) -> dict[str, Any]:
     if status == 200:
         with suppress(msgspec.DecodeError):
             return msgspec.json.decode(content, type=dict[str, Any])
-    raise JoinUnavailable(f"status {status}, and no seal status")
+    raise JoinUnavailable(f"status {status}, and the response is not a seal status")
 
 
 async def _send_request(target: JoinTarget, address: str, path: str, body: dict[str, Any] | None) -> tuple[int, bytes]:
@@ -173,7 +173,7 @@ def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     try:
         body = msgspec.json.decode(content)
     except msgspec.DecodeError as error:
-        raise JoinUnavailable(f"status {status}, and no JSON") from error
+        raise JoinUnavailable(f"status {status}, and the response is not JSON") from error
     data = body.get("data") if isinstance(body, dict) else None
     if status != 200 or not isinstance(data, dict):
         errors = body.get("errors") if isinstance(body, dict) else None

@@ -13,7 +13,7 @@ import msgspec
 
 
 class NodeState(StrEnum):
-    """How far a node is from belonging to a cluster."""
+    """Whether a node is empty, is initializing a cluster, or belongs to one."""
 
     EMPTY = "empty"
     CLAIMED = "claimed"
@@ -51,18 +51,18 @@ class FounderElection:
     def __init__(self, node_id: str, incarnation: str, *, is_non_voter: bool = False) -> None:
         self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, is_non_voter)
         self._peers: tuple[str, ...] = ()
-        self._claimed_among: frozenset[str] | None = None  # the incarnations in the survey that led to the claim
+        self._claim_incarnations: frozenset[str] | None = None  # the incarnations in the survey that led to the claim
 
     def build_report(self, storage: NodeState) -> NodeReport:
         """Return this node's report, given the state of its storage."""
-        is_claimed = storage is NodeState.EMPTY and self._claimed_among is not None
+        is_claimed = storage is NodeState.EMPTY and self._claim_incarnations is not None
         return msgspec.structs.replace(
             self._identity, state=NodeState.CLAIMED if is_claimed else storage, peers=self._peers
         )
 
     def decide(self, storage: NodeState, survey: Survey) -> Decision:
         """Evaluate a survey, and publish or withdraw this node's claim. A founder keeps its claim until it exits."""
-        claimed_among, self._claimed_among = self._claimed_among, None
+        claim_incarnations, self._claim_incarnations = self._claim_incarnations, None
         if storage is NodeState.MEMBER:
             return Decision(reason="this node has started to join a cluster")
         if reason := _find_missing_report(survey):
@@ -70,14 +70,14 @@ class FounderElection:
         reports = {address: report for address, report in survey.items() if isinstance(report, NodeReport)}
         others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
         self._peers = tuple(sorted([self._identity.node_id, *(report.node_id for report in others)]))
-        if reason := self._find_ambiguity(reports) or self._find_rival(storage, others):
+        if reason := self._find_ambiguity(reports) or self._find_preceding_node(storage, others):
             return Decision(reason=reason)
-        self._claimed_among = frozenset(report.incarnation for report in others)
-        return Decision(is_founder=claimed_among == self._claimed_among)
+        self._claim_incarnations = frozenset(report.incarnation for report in others)
+        return Decision(is_founder=claim_incarnations == self._claim_incarnations)
 
     def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
         """Return why these may not be all of the cluster's nodes, or ""."""
-        # A load balancer may lead each node to itself, and may be their common api_addr, so no response rules it out.
+        # A load balancer may route each node to itself, and may be their common api_addr, so it cannot be detected.
         if len(reports) == 1:
             return (
                 f"the only retry_join address, {next(iter(reports))}, may be a load balancer: list every node by its"
@@ -95,7 +95,7 @@ class FounderElection:
                 )
         return ""
 
-    def _find_rival(self, storage: NodeState, others: list[NodeReport]) -> str:
+    def _find_preceding_node(self, storage: NodeState, others: list[NodeReport]) -> str:
         """Return which other node goes first, or "". A node whose log has entries continues, whatever its ID."""
         for report in others:
             if report.state is not NodeState.EMPTY:

@@ -59,7 +59,7 @@ class PendingMember:
                     await store.log.wait_until_applied(store.log.applied_index + 1, _RETRY_SECONDS)
         except TimeoutError as error:
             await store.leave()
-            raise Unavailable("let in, but the cluster's data did not arrive in time") from error
+            raise Unavailable("the node was admitted, but the cluster's data did not arrive in time") from error
         finally:
             self._data_timeout = None
 

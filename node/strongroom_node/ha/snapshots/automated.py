@@ -170,13 +170,14 @@ class AutoSnapshots:
 
     def get_status(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
-        written = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
+        stored_status = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
         unwritten_status = self._unwritten.get(name)
         return (
             unwritten_status
             if unwritten_status is not None
-            and (unwritten_status.attempted_at, unwritten_status.verified) > (written.attempted_at, written.verified)
-            else written
+            and (unwritten_status.attempted_at, unwritten_status.verified)
+            > (stored_status.attempted_at, stored_status.verified)
+            else stored_status
         )
 
     def get_attempt(self, name: str) -> SnapshotAttempt | None:
@@ -192,8 +193,8 @@ class AutoSnapshots:
             if stored_schedule is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
             schedule = replace(stored_schedule or SnapshotSchedule(), **changes)
-            if fault := schedule.find_error():
-                raise BadRequest(fault)
+            if validation_error := schedule.find_error():
+                raise BadRequest(validation_error)
             try:
                 self._directories.resolve(schedule.path_prefix)
             except DirectoryNotAllowed as error:
@@ -249,7 +250,7 @@ class AutoSnapshots:
 
     async def take_snapshot(self, name: str) -> None:
         """Save a schedule's snapshot now and record the outcome."""
-        schedule, before = self.get_schedule(name), self.get_status(name)
+        schedule, previous_status = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
         started, timer_start = self._now(), time.monotonic()
@@ -257,10 +258,13 @@ class AutoSnapshots:
             path, size = await self._save(name, schedule, started)
         except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
             reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
-            _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=before.errors + 1)
+            _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=previous_status.errors + 1)
             self._observer().record_snapshot_failed(name)
             failed = replace(
-                before, errors=before.errors + 1, attempted_at=started, error=reason[:_ERROR_CHARACTERS_MAX]
+                previous_status,
+                errors=previous_status.errors + 1,
+                attempted_at=started,
+                error=reason[:_ERROR_CHARACTERS_MAX],
             )
             await self._record_outcome(name, failed)
             return
@@ -276,7 +280,7 @@ class AutoSnapshots:
                 started=started,
                 ended=self._now(),
                 url=f"file://{path}",
-                passed_at=before.passed_at,
+                passed_at=previous_status.passed_at,
             ),
         )
 
@@ -334,7 +338,7 @@ class AutoSnapshots:
                 directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
             ):
                 await self._worker.run(directory.delete, leftover.name)  # left by an interrupted save
-            before = sum(
+            existing_bytes = sum(
                 stored.size
                 for stored in await self._worker.run(
                     directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
@@ -342,16 +346,16 @@ class AutoSnapshots:
             )
             chunks = self._snapshots.open_stream()
             try:
-                first = await anext(chunks)
+                first_chunk = await anext(chunks)
                 timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
                 final_name = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
                 self._attempts[name] = SnapshotAttempt(started, f"file://{directory.path / final_name}")
                 temporary_name = final_name + INCOMPLETE
                 try:
                     await self._worker.run(directory.create, temporary_name)
-                    await self._write(first, directory, schedule, before)
+                    await self._write(first_chunk, directory, schedule, existing_bytes)
                     async for chunk in chunks:
-                        await self._write(chunk, directory, schedule, before + chunks.size)
+                        await self._write(chunk, directory, schedule, existing_bytes + chunks.size)
                     await self._worker.run(directory.finish, temporary_name, final_name)
                 except FileExistsError:
                     raise  # not our file, so do not delete it
@@ -364,7 +368,7 @@ class AutoSnapshots:
 
     async def _write(self, data: bytes, directory: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
         if total > schedule.local_max_space:
-            raise OSError(f"with it the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
+            raise OSError(f"the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
         if directory.free_bytes() < SPARE_BYTES:
             raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {directory.path}")
         await self._worker.run(directory.write, data)

@@ -15,7 +15,7 @@ from strongroom_storage.files import open_subdirectory
 
 INCOMPLETE: Final = ".incomplete"
 SUFFIX: Final = ".snap"
-NAME: Final = "snapshots"
+SUBDIRECTORY: Final = "snapshots"
 _PARTS_MAX: Final = 32
 _PART_BYTES_MAX: Final = 255
 
@@ -62,13 +62,13 @@ class AllowedDirectories:
         ):
             raise DirectoryNotAllowed("path_prefix is too long")
         if not prefix_path.is_absolute():
-            return ConfinedPath(self._storage, (NAME, *prefix_path.parts))
-        for root, subdirectories in ((self._storage, (NAME,)), *((root, ()) for root in self._roots)):
+            return ConfinedPath(self._storage, (SUBDIRECTORY, *prefix_path.parts))
+        for root, subdirectories in ((self._storage, (SUBDIRECTORY,)), *((root, ()) for root in self._roots)):
             full_path = root.joinpath(*subdirectories)
             if prefix_path.is_relative_to(full_path):
                 return ConfinedPath(root, (*subdirectories, *prefix_path.relative_to(full_path).parts))
         raise DirectoryNotAllowed(
-            f"snapshots may be written below {self._storage / NAME} and the directories of snapshot_dirs in the"
+            f"snapshots may be written below {self._storage / SUBDIRECTORY} and the directories of snapshot_dirs in the"
             f" configuration only, not to {prefix[:200]}"
         )
 
@@ -79,8 +79,8 @@ class SnapshotDirectory:
     def __init__(self, location: ConfinedPath) -> None:
         """Open the directory, creating missing components. Raises DirectoryNotAllowed."""
         self.path = location.path
-        self._file = self._handle = -1
-        self._handle = self._open_directory(location)
+        self._file = self._directory_descriptor = -1
+        self._directory_descriptor = self._open_directory(location)
 
     @staticmethod
     def _open_directory(location: ConfinedPath) -> int:
@@ -105,20 +105,20 @@ class SnapshotDirectory:
 
     def close(self) -> None:
         """Close the directory and the file. Idempotent."""
-        for handle in (self._file, self._handle):
-            if handle >= 0:
-                os.close(handle)
-        self._file = self._handle = -1
+        for descriptor in (self._file, self._directory_descriptor):
+            if descriptor >= 0:
+                os.close(descriptor)
+        self._file = self._directory_descriptor = -1
 
     def free_bytes(self) -> int:
         """Return the free disk space."""
-        filesystem = os.fstatvfs(self._handle)
+        filesystem = os.fstatvfs(self._directory_descriptor)
         return filesystem.f_bavail * filesystem.f_frsize
 
     def create(self, name: str) -> None:
         """Create a new file with mode 0600. Raises OSError, including when the name exists."""
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-        self._file = os.open(name, flags, 0o600, dir_fd=self._handle)
+        self._file = os.open(name, flags, 0o600, dir_fd=self._directory_descriptor)
 
     def write(self, data: bytes) -> None:
         """Write all of `data` to the file. Raises OSError."""
@@ -129,29 +129,29 @@ class SnapshotDirectory:
     def finish(self, temporary_name: str, name: str) -> None:
         """Sync the file and durably rename it to `name`. Raises OSError."""
         os.fsync(self._file)
-        os.rename(temporary_name, name, src_dir_fd=self._handle, dst_dir_fd=self._handle)
-        os.fsync(self._handle)
+        os.rename(temporary_name, name, src_dir_fd=self._directory_descriptor, dst_dir_fd=self._directory_descriptor)
+        os.fsync(self._directory_descriptor)
 
     def open_snapshot(self, name: str) -> BinaryIO:
         """Open a file for reading, without following a link or waiting for a FIFO. Raises OSError."""
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-        return os.fdopen(os.open(name, flags, dir_fd=self._handle), "rb")
+        return os.fdopen(os.open(name, flags, dir_fd=self._directory_descriptor), "rb")
 
     def delete(self, name: str) -> None:
         """Delete a file if it exists."""
         try:
-            os.unlink(name, dir_fd=self._handle)
+            os.unlink(name, dir_fd=self._directory_descriptor)
         except FileNotFoundError:
             return
 
     def list_snapshots(self, pattern: re.Pattern[str]) -> list[SnapshotFile]:
         """List the regular, singly linked files that match `pattern` and belong to this user, oldest first."""
         snapshot_files = []
-        for name in sorted(os.listdir(self._handle)):  # noqa: PTH208  -- pathlib does not support descriptors
+        for name in sorted(os.listdir(self._directory_descriptor)):  # noqa: PTH208  -- pathlib does not support descriptors
             if pattern.fullmatch(name) is None:
                 continue
             try:
-                status = os.stat(name, dir_fd=self._handle, follow_symlinks=False)
+                status = os.stat(name, dir_fd=self._directory_descriptor, follow_symlinks=False)
             except FileNotFoundError:
                 continue
             if stat.S_ISREG(status.st_mode) and status.st_uid == os.geteuid() and status.st_nlink == 1:

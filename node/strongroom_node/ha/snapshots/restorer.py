@@ -33,7 +33,7 @@ UPLOAD_BYTES_MAX: Final = 256 << 30
 _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 """Bytes received between free space checks."""
 
-_VIEW: Final = "core/raft/"
+_PREFIX: Final = "core/raft/"
 _NODES: Final = "nodes/"
 _PRESERVED: Final = ("authorities",)
 _NODES_MAX: Final = 1024
@@ -214,7 +214,7 @@ class SnapshotRestorer:
         limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - SPARE_BYTES)
         if (upload.length or 0) > limit:
             raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that this node accepts")
-        handle = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         size = checked_size = 0
         try:
             async for data in upload:
@@ -225,11 +225,11 @@ class SnapshotRestorer:
                     limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
                     raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that are allowed")
-                await self._worker.run(_write_all, handle, data)
+                await self._worker.run(_write_all, descriptor, data)
         except OSError as error:
             raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was done") from error
         finally:
-            os.close(handle)
+            os.close(descriptor)
         _log.info("snapshot received", bytes=size)
 
     # Restoring
@@ -305,22 +305,22 @@ class SnapshotRestorer:
     def _collect_preserved_state(self, index: int) -> RestoreContext:
         """Collect the current state that survives the restore: the node records, the CAs, and the site's links."""
         barrier = self._store.barrier
-        view = barrier.view(_VIEW)
+        view = barrier.view(_PREFIX)
         names = [*_PRESERVED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
-        overrides = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
+        overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
         for path in (SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # With the archive's link keys, a cluster that restores another one's snapshot could pose as that site.
-        local_prefixes = ((_VIEW + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
+        local_prefixes = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
         return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
 
 
-def _write_all(handle: int, data: bytes) -> None:
+def _write_all(descriptor: int, data: bytes) -> None:
     view = memoryview(data)
     while view:
-        view = view[os.write(handle, view) :]
+        view = view[os.write(descriptor, view) :]
 
 
 def _remove_file(file: Path) -> None:

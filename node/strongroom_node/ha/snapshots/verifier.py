@@ -82,7 +82,7 @@ class KeyRequest(Struct, frozen=True):
 
 
 class KeyResponse(Struct, frozen=True, kw_only=True):
-    """The root key, or why there is none. With `is_assumed`, it is the node's own key, which may not fit."""
+    """The root key, or why there is none. With `is_assumed`, it is the node's own key, which may be wrong."""
 
     root_key: bytes = b""
     is_assumed: bool = False
