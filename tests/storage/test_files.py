@@ -32,7 +32,7 @@ def test_partial_write_to_a_full_disk_preserves_the_old_content(
     replace_file(path, b"written in pieces")
     assert path.read_bytes() == b"written in pieces"
     disk.folders, disk.tears = [tmp_path], 3
-    monkeypatch.setattr(os, "pwrite", disk._torn)
+    monkeypatch.setattr(os, "pwrite", disk._pwrite_torn)
     monkeypatch.setattr(os, "open", disk._open)
     with pytest.raises(OSError, match="No space") as raised:
         replace_file(path, b"another")
