@@ -47,7 +47,7 @@ async def node(connection, monkeypatch):
         await configure(running, **connection)
         await write_role(running, db="shop", roles=[{"role": "read"}])
         yield running
-    await asyncio.gather(*mongodb_session._closing)
+    await asyncio.gather(*mongodb_session._closing_tasks)
 
 
 async def configure(node, **fields):

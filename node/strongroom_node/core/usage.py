@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Callable
 from typing import Final
 
 from strongroom_node.core.mounts.table import MountTable
-from strongroom_node.engines.kv.catalog import NAME_FOLDERS, has_secret, is_kv_mount, is_versioned_mount
+from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, has_secret, is_kv_mount, is_versioned_mount
 from strongroom_node.expiration.key_scan import BACKGROUND_DELAY_FACTOR, count_keys, iter_key_pages
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import OwnedLease
@@ -82,7 +82,7 @@ class NamespaceUsage:
             {Group("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
         )
         for mount in tuple(filter(is_kv_mount, self._mounts.all().values())):
-            for prefix in NAME_FOLDERS:
+            for prefix in SECRET_KEY_PREFIXES:
                 view = self._open_view(mount.storage_prefix)
                 sizes[Group("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)
         return +sizes

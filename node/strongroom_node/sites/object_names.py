@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.engines.kv.catalog import NAME_FOLDERS, is_kv_mount
+from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, is_kv_mount
 from strongroom_node.namespaces.store import PREFIX as NAMESPACES_PREFIX
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.mount import Mount
@@ -130,4 +130,4 @@ def _name_mount_record(mount: Mount, name: str) -> str:
     if not is_kv_mount(mount) or name == "config":
         return mount.path + name
     directory, _, secret = name.partition("/")
-    return mount.path + secret if directory in {name_prefix.rstrip("/") for name_prefix in NAME_FOLDERS} else ""
+    return mount.path + secret if directory in {name_prefix.rstrip("/") for name_prefix in SECRET_KEY_PREFIXES} else ""

@@ -20,7 +20,7 @@ from strongroom_node.sdk.records import ROLES_MAX
 MANAGEMENT_POLICY: Final = "global-management"
 """Consul's built-in policy, which replaced the legacy token type `management`."""
 
-_LISTS: Final = ("consul_policies", "consul_roles", "service_identities", "node_identities")
+_PERMISSION_FIELDS: Final = ("consul_policies", "consul_roles", "service_identities", "node_identities")
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -92,13 +92,15 @@ def build_role(_before: Role | None, request: Request) -> Role:
     if not build_token_permissions(role):
         raise BadRequest(
             "Use either a policy document, a list of policies or roles, or a set of service or node identities, "
-            f"depending on your Consul version: a role needs at least one of {', '.join(_LISTS)}"
+            f"depending on your Consul version: a role needs at least one of {', '.join(_PERMISSION_FIELDS)}"
         )
     return role
 
 
 def _describe_role(role: Role) -> dict[str, Any]:
-    data = {name: value for name, value in msgspec.structs.asdict(role).items() if value or name not in _LISTS}
+    data = {
+        name: value for name, value in msgspec.structs.asdict(role).items() if value or name not in _PERMISSION_FIELDS
+    }
     return {**data, "lease": role.ttl}
 
 

@@ -19,12 +19,12 @@ class CubbyholeEngine(Engine):
 
     def build_storage_path(self, request: Request, path: str) -> str:
         """Return the storage path of the caller's object. Raise BadRequest unless the token is a service token."""
-        entry = request.auth
-        if entry is None:
+        token_entry = request.auth
+        if token_entry is None:
             raise PermissionDenied
-        if entry.type != "service":
+        if token_entry.type != "service":
             raise BadRequest("cubbyhole operations are only supported by 'service' type tokens")
-        return f"{entry.key}/{path}"
+        return f"{token_entry.key}/{path}"
 
 
 async def read(engine: CubbyholeEngine, request: Request) -> Response | None:
@@ -64,8 +64,8 @@ async def list_names(engine: CubbyholeEngine, request: Request) -> Response | No
 
 def secret_exists(engine: CubbyholeEngine, request: Request) -> bool:
     """Distinguish a create from an update. The object's owner is known only after the request is authenticated."""
-    path, entry = _get_path(request), request.auth
-    if not path or entry is None or entry.type != "service":
+    path, token_entry = _get_path(request), request.auth
+    if not path or token_entry is None or token_entry.type != "service":
         return True
     return engine.view.index_of(engine.build_storage_path(request, path)) > 0
 
@@ -74,14 +74,16 @@ def _get_path(request: Request) -> str:
     return str(request.fields.get("path") or "")
 
 
-_PATH_PATTERN: Final[dict[str, Field]] = {"path": MountPath("Path of the secret in the token's storage.")}
-_ANY: Final[dict[str, Field]] = {name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()}
+_PATH_FIELDS: Final[dict[str, Field]] = {"path": MountPath("Path of the secret in the token's storage.")}
+_UNTYPED_PAGE_FIELDS: Final[dict[str, Field]] = {
+    name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()
+}
 """The paging fields, accepting any type: the API declares them for every operation, and an object may use any key."""
 
 PATHS: Final = (
     Path(
         "{path*}",
-        fields={**_PATH_PATTERN, **_ANY},
+        fields={**_PATH_FIELDS, **_UNTYPED_PAGE_FIELDS},
         read=read,
         update=write,
         delete=delete,
@@ -92,7 +94,7 @@ PATHS: Final = (
     ),
     Path(
         "{path*}",
-        fields={**_PATH_PATTERN, **PAGE_FIELDS},
+        fields={**_PATH_FIELDS, **PAGE_FIELDS},
         list=list_names,
         opaque=True,
         help="List the token's own storage.",

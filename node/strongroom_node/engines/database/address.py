@@ -12,7 +12,7 @@ from strongroom_node.sdk.fields import Bool, FieldInvalid, Int, Text
 
 
 class _TLSFlag(Bool):
-    """`tls`. Releases accepted any value, such as MySQL's `skip-verify`, so only a plugin that uses it rejects one."""
+    """The `tls` field. Earlier releases accepted any value, so only plugins that use it reject an invalid one."""
 
     __slots__ = ()
 

@@ -22,7 +22,7 @@ from strongroom_node.engines.database.external_connections import (
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
-from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
+from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, USERS, Config
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECONDS
 from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
@@ -89,14 +89,14 @@ FIELDS: Final[Mapping[str, Field]] = {
     "hide_root": Bool("Whether `root-creds` never returns the password. Cannot be undone."),
     "max_connection_lifetime": Duration("Maximum lifetime of a session; 0 for unlimited."),
     "max_open_connections": Int("Accepted without effect: all changes use one session."),
-    "max_idle_connections": Int("Taken, without effect."),
+    "max_idle_connections": Int("Accepted without effect: all changes use one session."),
     "disable_escaping": Bool("Whether `password` is already percent-encoded for a PostgreSQL URL."),
 }
 
 MONGODB_FORMAT: Final = 4
 """An older node lacks the MongoDB plugin, and could not revoke its users."""
 
-REPLACED: Final = "rotate-root has replaced the last provided password; provide a different one"
+PASSWORD_REPLACED_HINT: Final = "rotate-root has replaced the last provided password; provide a different one"
 
 _RESPONSE_FIELDS: Final = (
     "plugin_name",
@@ -108,7 +108,7 @@ _RESPONSE_FIELDS: Final = (
 )
 _ROTATION_TIMES: Final = ("rotation_period", "rotation_schedule", "rotation_window")
 """Vault shows these at the top level, and earlier releases showed them in `connection_details`."""
-_DETAILS: Final = tuple(
+_DETAIL_FIELDS: Final = tuple(
     name
     for name in FIELDS
     if name in Config.__struct_fields__ and name not in {*_RESPONSE_FIELDS, "private_key", "root_rotation_statements"}
@@ -118,7 +118,7 @@ _DETAILS: Final = tuple(
 def describe_connection(config: Config) -> dict[str, Any]:
     """Describe a connection, omitting passwords and private keys."""
     address_fields = ("tls", "insecure_tls") if config.host else ("connection_url",)
-    details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name in address_fields}
+    details = {name: value for name in _DETAIL_FIELDS if (value := getattr(config, name)) or name in address_fields}
     if config.max_connection_lifetime:  # Terraform expects a string here
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
     if config.written_username != "":
@@ -144,12 +144,14 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
     url = parse_address(config)
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
-    configured_password = config.root.given
+    current_account = config.root.given
     username, password = _choose_credentials(url, request, config, may_decode=may_decode)
-    if username != configured_password.username or not (password is None or config.was_replaced(password)):
-        account = Account(username=username, password=configured_password.password if password is None else password)
+    if username != current_account.username or not (password is None or config.was_replaced(password)):
+        account = Account(username=username, password=current_account.password if password is None else password)
         config = replace(
-            config, root=config.root if account == configured_password else Passwords(given=account), written=b""
+            config,
+            root=config.root if account == current_account else Passwords(given=account),
+            replaced_password_hash=b"",
         )
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
@@ -222,21 +224,21 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
     database = engine.create_database_client(name, config)
     if config.verify_connection:
-        literal = update_connection(before, request, may_decode=False)
+        undecoded_config = update_connection(before, request, may_decode=False)
         try:
             await _verify_connection(database)
         except BadRequest:
-            if literal.root == config.root:
+            if undecoded_config.root == config.root:
                 raise
             await _verify_connection(
-                engine.create_database_client(name, literal)
+                engine.create_database_client(name, undecoded_config)
             )  # earlier releases ignored disable_escaping
             may_decode = False
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
         config = update_connection(before, request, may_decode=may_decode)
         warnings = (
-            [_build_server_change_warning(before or REMOVED.get(tx, name), config)]
+            [_build_server_change_warning(before or DELETED_CONFIGS.get(tx, name), config)]
             if tx.list_page(USERS + name, limit=1)
             else []
         )
@@ -331,8 +333,8 @@ async def _verify_connection(database: Database) -> None:
     try:
         session = await database.log_in()
     except RequestError as error:
-        is_replaced = isinstance(error, PasswordRejected) and database.config.written
-        reason = "; ".join([*error.messages, *([REPLACED] if is_replaced else [])])
+        is_replaced = isinstance(error, PasswordRejected) and database.config.replaced_password_hash
+        reason = "; ".join([*error.messages, *([PASSWORD_REPLACED_HINT] if is_replaced else [])])
     except ssl.SSLCertVerificationError as error:  # an OSError whose errno is not a system error code
         reason = f"its certificate is not trusted: {error.verify_message}"
     except OSError as error:
@@ -370,14 +372,14 @@ async def _reset_connection(engine: DatabaseEngine, request: Request) -> Respons
 
 async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) -> Response | None:
     """Reset all connections that use a plugin."""
-    kind = request.fields["plugin_name"]
+    plugin_name = request.fields["plugin_name"]
     configs = await CONFIGS.load_all(engine.view)
-    names = [name for name, config in configs.items() if config.plugin_name == kind]
+    names = [name for name, config in configs.items() if config.plugin_name == plugin_name]
     for name in names:
         engine.evict_connection(name)
         await engine.system.retry_removals(name)
     if names:
-        await send_events(engine, kind, "reload")
+        await send_events(engine, plugin_name, "reload")
     return Response(data={"connections": names, "count": len(names)})
 
 

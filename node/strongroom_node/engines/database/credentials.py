@@ -38,7 +38,7 @@ EXTRA_STEPS: Final = 2
 """Steps in addition to the statements: the idle time before them, and the commit."""
 
 AWAITED_STATEMENTS_MAX: Final = 16
-"""Revoking an unfinished user delays other revocations, so it waits for at most this many statements, or runs twice."""
+"""Revocation of a partially created user waits for at most this many statements; beyond that, it runs twice."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
@@ -61,12 +61,12 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
     if not config.is_external:
         return await _issue_with_intent(engine, request, name, role)
     secret = Secret(
-        USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=_build_revocation_data(name, role, "")
+        USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=_build_revocation_data(name, role, "")
     )
     return await external_users.issue_credentials(engine, request, role, secret, EXPIRY_GRACE_SECONDS)
 
 
-async def _issue_with_intent(engine: DatabaseEngine, request: Request, name: str, role: Role) -> Response:
+async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name: str, role: Role) -> Response:
     """Create a user, in the order of steps that `sdk/intents.py` describes."""
     database = engine.get_database(role.db_name)
     if not _parse_creation_statements(role, database):
@@ -76,41 +76,43 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, name: str
 
     display_name = request.auth.display_name if request.auth else ""
     template = database.config.username_template
-    username, is_random = generate_username(template, database.plugin, display_name, name, engine.system.now())
+    username, is_random = generate_username(template, database.plugin, display_name, role_name, engine.system.now())
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
-    internal = {**_build_revocation_data(name, role, username), **_locate_new_user(role, database)}
-    secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
-    count, seconds = (
+    internal = {**_build_revocation_data(role_name, role, username), **_locate_new_user(role, database)}
+    secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
+    statement_count, statement_seconds = (
         len(_parse_creation_statements(role, database)),
         database.plugin.statement_seconds,
     )
-    may_outlast = server.may_outlast or count > AWAITED_STATEMENTS_MAX
+    may_outlast = server.may_outlast or statement_count > AWAITED_STATEMENTS_MAX
     intent = engine.system.intend(
         request,
         secret,
         system=role.db_name,
-        wait_seconds=seconds * (min(count, AWAITED_STATEMENTS_MAX) + EXTRA_STEPS),
-        second_revocation_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, seconds * count) if may_outlast else 0.0,
+        wait_seconds=statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STEPS),
+        second_revocation_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, statement_seconds * statement_count)
+        if may_outlast
+        else 0.0,
     )
     mark = engine.mark_prefix + intent.lease_id
     if not is_random:
-        secret.internal["mark"] = mark  # another user may have the same name
+        secret.internal["mark"] = mark  # ownership marker: another user may have the same name
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
 
     key = build_user_key(role.db_name, username)
 
-    def require_free(source: StorageView | Transaction) -> None:
+    def require_unused_name(source: StorageView | Transaction) -> None:
         if source.get(key) is not None:
             raise BadRequest(format_multierror(f'user "{username}" already exists'))
 
     def reserve_name(tx: Transaction) -> None:
         if CONFIGS.get(tx, role.db_name) is None:  # deleted meanwhile, and not retained to revoke this user
             raise BadRequest(f'the connection "{role.db_name}" was deleted')
-        require_free(tx)
+        require_unused_name(tx)
         tx.put(key, intent.lease_id.encode())
 
-    require_free(engine.view)  # reject a duplicate name without a database login
+    require_unused_name(engine.view)  # reject a duplicate name without a database login
     creation = Creation(
         intent,
         rejections=(StatementRejected,),
@@ -120,7 +122,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, name: str
     await _create_user(database, creation, partial(_build_creation, engine, database, role, values, verifier), mark)
     secret.internal.pop("mark", None)
     response = await intent.settle(
-        {"password": password, "username": username}, lambda tx: emit_events(engine, tx, name, "creds-create")
+        {"password": password, "username": username}, lambda tx: emit_events(engine, tx, role_name, "creds-create")
     )
     if await engine.uses_scram_verifier(database):
         engine.precompute_next_password()
@@ -144,10 +146,10 @@ async def _create_user(
 ) -> None:
     """Create the user. Its statements are built and run, uncommitted, while the intent is being stored."""
     try:
-        async with creation, database.open_change() as call:
+        async with creation, database.open_change() as execute:
             change = await build()
-            await call("draft", lambda session: session.prepare_user(change, mark))
-            await creation.send(lambda: call("make", lambda session: session.create_user(change, mark)))
+            await execute("draft", lambda session: session.prepare_user(change, mark))
+            await creation.send(lambda: execute("make", lambda session: session.create_user(change, mark)))
     except StatementRejected as error:
         raise BadRequest(format_multierror(f"failed to execute query: {'; '.join(error.messages)}")) from None
 
@@ -193,7 +195,7 @@ async def _resolve_renewal_ttls(engine: DatabaseEngine, request: Request) -> Res
     role = ROLES.get(engine.view, request.secret_data["role"])
     if role is None:
         raise BadRequest(f"error during renew: could not find role with name {request.secret_data['role']}")
-    return Response(secret=Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl))
+    return Response(secret=Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl))
 
 
 async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
@@ -232,7 +234,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for connection, users in by_connection.items():
         if engine.get_config(connection, include_deleted=True).is_external:
             for user in users:
-                if not user.get("mark"):  # an unfinished user of a former built-in plugin may be another's
+                if not user.get("mark"):  # an external plugin cannot check the mark of a partially created user
                     statements = _get_revocation_statements(engine, user)
                     await external_users.revoke_user(engine, connection, user["username"], statements)
             continue
@@ -302,7 +304,7 @@ async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[
     return UserRemoval(change, user.get("mark", ""), reassign_to, config.end_sessions, user.get("database", ""))
 
 
-USER: Final = SecretType(
+USER_SECRET: Final = SecretType(
     "creds", _revoke_user, _resolve_renewal_ttls, _revoke_users, _extend_expiry, account_field="username"
 )
 

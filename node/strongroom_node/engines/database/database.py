@@ -76,12 +76,12 @@ class Database:
         return self._server
 
     @asynccontextmanager
-    async def open_change(self, seconds: float = REQUEST_TIMEOUT_SECONDS) -> AsyncIterator[OperationRunner]:
+    async def open_change(self, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> AsyncIterator[OperationRunner]:
         """Begin a change. The database aborts it if the session is idle for a few seconds.
 
         Raises Unavailable if no session is free in time, and SystemUnreachable or SystemRejected if the login fails.
         """
-        async with self._lock_session(seconds) as deadline:
+        async with self._lock_session(timeout_seconds) as deadline:
             session = await self._begin_change(deadline)
 
             async def execute(operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
@@ -90,16 +90,16 @@ class Database:
             yield execute
 
     @asynccontextmanager
-    async def _lock_session(self, seconds: float) -> AsyncIterator[float]:
+    async def _lock_session(self, timeout_seconds: float) -> AsyncIterator[float]:
         """Hold the session lock, and yield the deadline for the entire operation in event loop time."""
-        deadline = asyncio.get_running_loop().time() + seconds
+        deadline = asyncio.get_running_loop().time() + timeout_seconds
         with self._connection().track_waiting():
             try:
                 async with asyncio.timeout_at(deadline):
                     await self._session_lock.acquire()
             except TimeoutError:
                 raise Unavailable(
-                    f"the database is busy: its session was not available within {seconds:.0f} s"
+                    f"the database is busy: its session was not available within {timeout_seconds:.0f} s"
                 ) from None
         try:
             yield deadline

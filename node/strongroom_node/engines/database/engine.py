@@ -16,7 +16,7 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.port import UserChange
 from strongroom_node.engines.database.plugins.scram import compute_scram_verifier
 from strongroom_node.engines.database.plugins.tls import is_node_certificate_offered
-from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
+from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, Config
 from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -52,14 +52,14 @@ class DatabaseEngine(Engine):
 
     @property
     def mark_prefix(self) -> str:
-        """Return the prefix of user marks; the lease ID follows it. Other mounts may share the database."""
+        """Return this mount's prefix of the ownership marks that are stored with users. The lease ID follows it."""
         return f"strongroom {self.mount.accessor} lease "
 
     def get_config(self, name: str, *, include_deleted: bool = False) -> Config:
         """Return a connection's configuration. Raises ConnectionNotConfigured for an unknown name."""
         config = CONFIGS.get(self.view, name)
         if config is None and include_deleted:
-            config = REMOVED.get(self.view, name)
+            config = DELETED_CONFIGS.get(self.view, name)
         if config is None:
             self.evict_connection(name)
             raise ConnectionNotConfigured(format_multierror(f'failed to find entry for connection with name: "{name}"'))
@@ -117,7 +117,7 @@ class DatabaseEngine(Engine):
     # --- helpers for request handlers
 
     async def run_to_completion(self, work: Coroutine[Any, Any, T]) -> T:
-        """Await work that continues if the request is canceled, because only its end records what it has created."""
+        """Await work that continues if the request is canceled, because it records its result only at the end."""
         task = asyncio.ensure_future(work)
         self._uninterruptible.add(task)
         task.add_done_callback(self._uninterruptible.discard)
@@ -173,9 +173,11 @@ class DatabaseEngine(Engine):
         elif not verifier:
             verifier = await self.system.run_blocking(compute_scram_verifier, password)
         texts = database.plugin.fill(statements, {**values, "username": values["name"]}, verifier)
-        written = "\n".join(statement.text for statement in statements)
+        original_text = "\n".join(statement.text for statement in statements)
         commands = tuple(statement.command for statement in statements)
-        return UserChange(values["name"], texts, written, (password, verifier), commands=commands, password=password)
+        return UserChange(
+            values["name"], texts, original_text, (password, verifier), commands=commands, password=password
+        )
 
     # --- closing
 
@@ -207,4 +209,4 @@ class DatabaseEngine(Engine):
 def _extract_session_config(config: Config) -> Config:
     """Return the part of a configuration that a session depends on. A new root password keeps the session open."""
     user = Passwords(given=Account(username=config.username))
-    return msgspec.structs.replace(config, root=user, allowed_roles=(), written=b"")
+    return msgspec.structs.replace(config, root=user, allowed_roles=(), replaced_password_hash=b"")

@@ -20,7 +20,7 @@ ENGINE_SETTINGS: Final = (
 )
 """The settings that the engine interprets. All other fields of a request are the plugin's."""
 
-_NOT_PASSED: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version", "rotation_policy"})
+_NON_PLUGIN_FIELDS: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version", "rotation_policy"})
 
 
 def select_external_version(engine: DatabaseEngine, before: Config | None, request: Request) -> str | None:
@@ -37,7 +37,7 @@ def select_external_version(engine: DatabaseEngine, before: Config | None, reque
 
 
 def keep_engine_settings(config: Config) -> Config:
-    """Return a connection without what belongs to its plugin, so that another plugin never receives its password."""
+    """Return only a connection's `ENGINE_SETTINGS`, so that another plugin never receives its password."""
     return Config(**{name: getattr(config, name) for name in ENGINE_SETTINGS})
 
 
@@ -53,7 +53,7 @@ def update_external_connection(before: Config | None, request: Request, version:
     }
     changes["hide_root"] = config.hide_root or changes.get("hide_root", False)
     stored = build_details(config)
-    details = {name: value for name, value in request.data.items() if name not in _NOT_PASSED}
+    details = {name: value for name, value in request.data.items() if name not in _NON_PLUGIN_FIELDS}
     updated = apply_details(replace(config, external_version=version, **changes), stored | details)
     password = config.root.given.password
     is_password_protected = config.hide_root and password and updated.root.given.password == password

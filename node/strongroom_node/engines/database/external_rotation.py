@@ -71,22 +71,24 @@ class _PluginRotation:
 
 
 class _RootRotation(_PluginRotation):
-    """Rotates the root password. Nothing could reset a lost one, so logins decide which password is discarded."""
+    """Rotates the root password. A lost one cannot be reset, so test logins decide which password is discarded."""
 
     async def set_password(self, username: str, password: str) -> None:
         try:
             await super().set_password(username, password)
         except PasswordRejected:
-            has_old, has_new = await self._try_logins(password)
-            if has_old and not has_new:
+            old_password_works, new_password_works = await self._try_logins(password)
+            if old_password_works and not new_password_works:
                 raise
-            if has_old or not has_new:
+            if old_password_works or not new_password_works:
                 raise build_unknown_outcome_error(self._rejection_reason) from None
             self._was_set = True
 
     async def log_in(self, username: str, password: str) -> None:  # noqa: ARG002  -- always the root user
-        has_old, has_new = await self._try_logins(password)
-        if has_new and (self._was_set or not has_old):  # a plugin that verifies nothing accepts both
+        old_password_works, new_password_works = await self._try_logins(password)
+        if new_password_works and (
+            self._was_set or not old_password_works
+        ):  # a plugin that verifies nothing accepts both
             return
         if not self._was_set:
             raise PasswordRejected

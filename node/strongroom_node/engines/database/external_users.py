@@ -41,21 +41,21 @@ async def issue_credentials(
     """Create a user, and lease it as `secret`. The user expires `grace_seconds` after its lease."""
     engine.system.connection(role.db_name).require()
     intent = engine.system.intend(request, secret, system=role.db_name)
-    names = messages.UsernameConfig(
+    username_config = messages.UsernameConfig(
         sanitize_display_name(request.auth.display_name if request.auth else ""), secret.internal["role"]
     )
-    message, data = await _generate_credential(engine, role, names, intent.expire_time + grace_seconds)
+    message, data = await _generate_credential(engine, role, username_config, intent.expire_time + grace_seconds)
     await engine.system.require_active()
     database = engine.get_external_database(role.db_name)
     return await engine.run_to_completion(_create_user(engine, database, message, intent, secret, data))
 
 
 async def _generate_credential(
-    engine: DatabaseEngine, role: Role, names: messages.UsernameConfig, expire_time: float
+    engine: DatabaseEngine, role: Role, username_config: messages.UsernameConfig, expire_time: float
 ) -> tuple[messages.NewUser, dict[str, Any]]:
     """Return the plugin's request with the public part of a new credential, and the client's data with the rest."""
     message = messages.NewUser(
-        names,
+        username_config,
         expiration=Timestamp(int(expire_time)),
         statements=messages.Statements(list(role.creation_statements)),
         rollback_statements=messages.Statements(list(role.rollback_statements)),
@@ -70,7 +70,12 @@ async def _generate_credential(
         message.public_key = derive_public_key(private_key).encode()
         return message, {"rsa_private_key": private_key}
     message.subject, data = await engine.system.run_long(
-        issue_client_certificate, settings, names.display_name, names.role_name, engine.system.now(), expire_time
+        issue_client_certificate,
+        settings,
+        username_config.display_name,
+        username_config.role_name,
+        engine.system.now(),
+        expire_time,
     )
     return message, data
 
@@ -111,9 +116,11 @@ async def _create_user(
         raise
 
 
-async def extend_expiry(database: ExternalDatabase, username: str, statements: Sequence[str], at: float) -> None:
+async def extend_expiry(
+    database: ExternalDatabase, username: str, statements: Sequence[str], expire_time: float
+) -> None:
     """Set a user's expiry, in Unix seconds."""
-    change = messages.ExpirationChange(Timestamp(int(at)), messages.Statements(list(statements)))
+    change = messages.ExpirationChange(Timestamp(int(expire_time)), messages.Statements(list(statements)))
     await database.call("renew", "UpdateUser", messages.UpdateUser(username, expiration=change), Empty)
 
 

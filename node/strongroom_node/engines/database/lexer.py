@@ -94,7 +94,7 @@ _SQL_START: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Placeholder:
-    """A `{{name}}`, with what is needed to write a value in its place."""
+    """A `{{name}}`, with the quoting context that is needed to escape its value."""
 
     name: str
     quote: str
@@ -135,7 +135,7 @@ class _Scanner:
         self._depth = depth
         self._fragments: list[Fragment] = []
         self._head = self._tail = ""
-        """The first and the last code of the current statement."""
+        """The first and last `CONTEXT_CHARACTERS` of the current statement, without comments."""
 
     def scan(self) -> list[Fragment]:
         """Scan the whole text, and return the fragments after the last complete statement."""

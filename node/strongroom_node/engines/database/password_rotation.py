@@ -31,7 +31,7 @@ class PasswordRotation:
         engine: DatabaseEngine,
         database: Database,
         statements: Sequence[str],
-        policy: Mapping[str, str],
+        credential_config: Mapping[str, str],
         store: StorePasswords,
     ) -> None:
         """Prepare a rotation. Empty `statements` select the plugin's default; `store` writes the record."""
@@ -42,7 +42,7 @@ class PasswordRotation:
         self._database = database
         plugin = database.plugin
         self._statements = parse_statements(statements or [plugin.password_statement], plugin.dialect)
-        self._policy = policy
+        self._credential_config = credential_config
         self._is_resumed = self._was_set = False
         self._rejection_reason = ""
         self._old_account = Account(username="")
@@ -61,7 +61,7 @@ class PasswordRotation:
 
     def make_password(self) -> str:
         """Generate a password by the role's policy, or else the connection's."""
-        return self._engine.generate_password(self._policy, self._database.config)
+        return self._engine.generate_password(self._credential_config, self._database.config)
 
     async def store(self, before: Passwords, after: Passwords) -> None:
         """Store the record."""
@@ -76,10 +76,10 @@ class PasswordRotation:
             if isinstance(error, StatementRejected) and not self._is_resumed:
                 raise PasswordRejected from None
             # Earlier statements, or an earlier attempt, may have set the password.
-            has_old_password = await self._has_old_password()
-            if has_old_password and len(self._statements) == 1:
+            old_password_works = await self._can_log_in_with_old_password()
+            if old_password_works and len(self._statements) == 1:
                 raise PasswordRejected from None
-            if has_old_password or await self._database.try_login(Account(username=username, password=password)):
+            if old_password_works or await self._database.try_login(Account(username=username, password=password)):
                 raise build_unknown_outcome_error(self._rejection_reason) from None
             self.warning = f"the password was changed, but a rotation statement failed: {self._rejection_reason}"
         self._was_set = True
@@ -94,7 +94,7 @@ class PasswordRotation:
         failure = await self._database.try_login(Account(username=username, password=password))
         if not failure:
             return
-        if await self._has_old_password():
+        if await self._can_log_in_with_old_password():
             # The statements changed another account, or a pooler has its own copy of the old password.
             try:
                 await self._run_statements(username, self._old_account.password)
@@ -104,11 +104,11 @@ class PasswordRotation:
                 f"only the old password logs in, so it stays; check the rotation statements: {failure}"
             )
             raise PasswordRejected
-        if is_root:  # the connection tries both passwords, and nothing could reset a wrong one
+        if is_root:  # the connection tries both passwords, and a wrong root password cannot be reset
             raise build_unknown_outcome_error(failure)
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
 
-    async def _has_old_password(self) -> bool:
+    async def _can_log_in_with_old_password(self) -> bool:
         return bool(self._old_account.password) and not await self._database.try_login(self._old_account)
 
     async def _run_statements(self, username: str, password: str) -> None:

@@ -48,7 +48,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     hide_root: bool = False
     tls_server_name: str = ""
     tls_skip_verify: bool = False
-    written: bytes = b""
+    replaced_password_hash: bytes = msgspec.field(name="written", default=b"")
     """Salt and digest of the last operator-provided password, set once a rotation has replaced it."""
     moved_from: tuple[str, ...] = ()
     """Former servers, as `host:port`, whose users the operator has declared to be moved or gone."""
@@ -69,7 +69,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_external(self) -> bool:
-        """Return whether `plugin_name` names a binary of the catalog."""
+        """Return whether `plugin_name` names an external plugin in the catalog."""
         return self.details is not None
 
     @property
@@ -100,14 +100,16 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def was_replaced(self, password: str) -> bool:
         """Return whether this is the last operator-provided password and a rotation has replaced it."""
-        return hmac.compare_digest(self.written, hash_with_salt(password, self.written[:SALT_BYTES]))
+        return hmac.compare_digest(
+            self.replaced_password_hash, hash_with_salt(password, self.replaced_password_hash[:SALT_BYTES])
+        )
 
     def with_rotation_step(self, root: Passwords) -> "Config":
         """Return the configuration after one step of a root rotation."""
-        written = self.written
-        if not written and root.given != self.root.given:
-            written = hash_with_salt(self.root.given.password, random_bytes(SALT_BYTES))
-        return msgspec.structs.replace(self, root=root, written=written)
+        password_hash = self.replaced_password_hash
+        if not password_hash and root.given != self.root.given:
+            password_hash = hash_with_salt(self.root.given.password, random_bytes(SALT_BYTES))
+        return msgspec.structs.replace(self, root=root, replaced_password_hash=password_hash)
 
     def __repr__(self) -> str:
         """Omit passwords and keys."""
@@ -165,21 +167,21 @@ CONNECTIONS_MAX: Final = 1000
 USERS: Final = "user/"
 """`user/<connection>/<name>` stores the lease ID of each user that exists or is being created."""
 
-REMOVED: Final = Records("removed/", Config)
+DELETED_CONFIGS: Final = Records("removed/", Config)
 """Deleted connections, retained until all their users are revoked."""
 
 
 def _retain_deleted_connection(tx: Transaction, name: str, before: Config | None, after: Config | None) -> None:
     """Retain a deleted connection while it has users to revoke."""
     if after is not None:
-        tx.delete(REMOVED.prefix + name)
+        tx.delete(DELETED_CONFIGS.prefix + name)
     elif tx.list_page(USERS + name, limit=1):
-        REMOVED.put(tx, name, None, before)
+        DELETED_CONFIGS.put(tx, name, None, before)
 
 
 CONFIGS: Final = Records("config/", Config, on_change=_retain_deleted_connection, count_max=CONNECTIONS_MAX)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
-STATIC: Final = Records("static/", StaticRole, count_max=ROLES_MAX)
+STATIC_ROLES: Final = Records("static/", StaticRole, count_max=ROLES_MAX)
 
 
 def build_user_key(connection: str, username: str) -> str:
@@ -191,5 +193,5 @@ def delete_user_entries(tx: Transaction, connection: str, usernames: Iterable[st
     """Delete the entries of revoked users, and a deleted connection's record along with its last user."""
     for username in usernames:
         tx.delete(build_user_key(connection, username))
-    if REMOVED.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):
-        tx.delete(REMOVED.prefix + connection)
+    if DELETED_CONFIGS.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):
+        tx.delete(DELETED_CONFIGS.prefix + connection)

@@ -10,7 +10,7 @@ from strongroom_node.engines.database.events import emit_events
 from strongroom_node.engines.database.external.credential_types import validate_key_settings
 from strongroom_node.engines.database.external.details import list_credential_types
 from strongroom_node.engines.database.plugins import registry
-from strongroom_node.engines.database.records import CONFIGS, CREDENTIAL_TYPES, ROLES, STATIC, Config, Role
+from strongroom_node.engines.database.records import CONFIGS, CREDENTIAL_TYPES, ROLES, STATIC_ROLES, Config, Role
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.statements import (
     MYSQL,
@@ -98,7 +98,7 @@ def require_allowed(name: str, config: Config) -> None:
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. Its connection need not exist yet."""
     role = _build_role(engine, ROLES.find(engine, request), request)
-    if STATIC.get(engine.view, ROLES.key(request)) is not None:
+    if STATIC_ROLES.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")
     config = CONFIGS.get(engine.view, role.db_name)
     warnings = await engine.system.run_blocking(_validate_and_list_warnings, ROLES.key(request), role, config)

@@ -41,7 +41,7 @@ CHARACTERS_MAX: Final = 65_536
 
 PLACEHOLDERS: Final = ("name", "username", "password", "expiration")
 
-_PLAIN: Final = re.compile(r"[a-z_][a-z0-9_]*")
+_UNQUOTED_IDENTIFIER: Final = re.compile(r"[a-z_][a-z0-9_]*")
 _USER_COMMAND: Final = re.compile(r"(?:CREATE|ALTER) (?:ROLE|USER|GROUP) (?!MAPPING\b)")
 
 
@@ -79,13 +79,15 @@ class Statement:
             if (body + fragment.tag).index(fragment.tag) < len(body):
                 raise StatementInvalid(f"a value inside {fragment.tag} contains this delimiter: use a longer tag")
             return fragment.tag + body + fragment.tag
-        written = f"{{{{{fragment.name}}}}}"
+        placeholder_text = f"{{{{{fragment.name}}}}}"
         if fragment.name not in PLACEHOLDERS:
             if fragment.is_password:
-                raise StatementInvalid(f"the unknown placeholder {written} would be the password: use {{{{password}}}}")
-            return written  # such as an array literal
+                raise StatementInvalid(
+                    f"the unknown placeholder {placeholder_text} would be the password: use {{{{password}}}}"
+                )
+            return placeholder_text  # such as an array literal
         if fragment.name not in values:
-            raise StatementInvalid(f"{written} is not available in this type of statement")
+            raise StatementInvalid(f"{placeholder_text} is not available in this type of statement")
         if (
             verifier
             and fragment.name == "password"
@@ -101,7 +103,7 @@ class Statement:
             value = value.replace("\\", "\\\\")
         if placeholder.quote:
             return value.replace(placeholder.quote, placeholder.quote * 2)
-        return value if _PLAIN.fullmatch(value) else quote_sql(value, self.dialect.identifier_quote)
+        return value if _UNQUOTED_IDENTIFIER.fullmatch(value) else quote_sql(value, self.dialect.identifier_quote)
 
 
 def _flatten(fragments: Sequence[Fragment]) -> Iterator[str | Placeholder]:

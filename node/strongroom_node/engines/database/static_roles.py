@@ -11,7 +11,7 @@ from strongroom_node.engines.database.engine import ConnectionNotConfigured, Dat
 from strongroom_node.engines.database.events import emit_events, report_failure
 from strongroom_node.engines.database.external_rotation import rotate_static_role
 from strongroom_node.engines.database.password_rotation import PasswordRotation, RotationOutcomeUnknown
-from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
+from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC_ROLES, Config, StaticRole
 from strongroom_node.engines.database.role_warnings import list_statement_warnings
 from strongroom_node.engines.database.roles import (
     RoleNotAllowed,
@@ -62,7 +62,7 @@ DISALLOWED_RETRY_SECONDS: Final = 3600.0
 
 SCHEDULER: Final = RotationScheduler(
     "rotate-role",
-    STATIC,
+    STATIC_ROLES,
     noun="role",
     get_system=lambda _name, role: role.db_name,
     on_rotated=lambda engine, tx, name: emit_events(engine, tx, name, "static-creds-create", "rotate"),
@@ -100,12 +100,12 @@ def _require_usable(name: str, role: StaticRole, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. If the database rejects the initial rotation, the write is reverted."""
-    role = _build_role(engine, STATIC.find(engine, request), request, engine.system.now())
+    role = _build_role(engine, STATIC_ROLES.find(engine, request), request, engine.system.now())
     if (config := CONFIGS.get(engine.view, role.db_name)) and not config.is_external:
         await engine.preload_statements(config.plugin_name, role.rotation_statements)
-    name, now = STATIC.key(request), engine.system.now()
+    name, now = STATIC_ROLES.key(request), engine.system.now()
     with engine.view.transaction() as tx:
-        before = STATIC.get(tx, name)  # includes a password that a rotation may just have stored
+        before = STATIC_ROLES.get(tx, name)  # includes a password that a rotation may just have stored
         role = _build_role(engine, before, request, now)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
@@ -117,8 +117,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
-        skips = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
-        needs_initial_rotation = is_new and not (may_skip and skips)
+        skip_import_rotation = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
+        needs_initial_rotation = is_new and not (may_skip and skip_import_rotation)
         if needs_initial_rotation:
             engine.system.require_no_hold()
         if is_new:
@@ -166,14 +166,14 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The database user is not changed."""
-    await _replace_existing(engine, STATIC.key(request), None)
+    await _replace_existing(engine, STATIC_ROLES.key(request), None)
     return None
 
 
 async def _replace_existing(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
     """Delete a role or revert its write, if it still exists."""
     with engine.view.transaction() as tx:
-        if STATIC.get(tx, name) is not None:
+        if STATIC_ROLES.get(tx, name) is not None:
             SCHEDULER.put(engine, tx, name, role)
             emit_events(engine, tx, name, "static-role-delete" if role is None else "static-role-update")
     await tx.commit()
@@ -188,7 +188,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         SCHEDULER.get_lock(engine, name),
         report_failure(engine, name, "static-creds-create-fail", "rotate-fail"),
     ):
-        role = STATIC.get(engine.view, name)
+        role = STATIC_ROLES.get(engine.view, name)
         if role is None:
             return ""
         store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
@@ -225,8 +225,8 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
-    name = STATIC.key(request)
-    if STATIC.get(engine.view, name) is None:
+    name = STATIC_ROLES.key(request)
+    if STATIC_ROLES.get(engine.view, name) is None:
         raise BadRequest("no static role found for role name")
     warning = await _rotate(engine, name)
     return build_empty_response(warning) if warning else None
@@ -251,7 +251,7 @@ def describe_role(role: StaticRole) -> dict[str, Any]:
 
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     """Return the current credentials."""
-    name = STATIC.key(request)
+    name = STATIC_ROLES.key(request)
     role = await SCHEDULER.read_after_rotation(engine, name)
     if role is None:
         raise BadRequest(f"unknown role: {name}")
@@ -265,7 +265,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
 ROTATE: Final = TaskType(SCHEDULER.task, _run_scheduled_rotation)
 
 PATHS = (
-    *STATIC.paths(
+    *STATIC_ROLES.paths(
         "static-roles/{name}",
         fields=FIELDS,
         describe=describe_role,
@@ -281,7 +281,7 @@ PATHS = (
     Path(
         "static-creds/{name}",
         read=_read,
-        record=STATIC.locate,
+        record=STATIC_ROLES.locate,
         response_fields={
             "username": Text("Name of the user."),
             "password": Text("Password of the user.", secret=True),

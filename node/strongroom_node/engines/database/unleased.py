@@ -20,11 +20,11 @@ USERS_MAX: Final = 10_000
 async def _find_unleased_users(engine: DatabaseEngine, connection: str, database: Database) -> list[str]:
     """Return the names of users without a lease.
 
-    On a database without marks, every user whose name has the template's fixed prefix counts as ours. If the template
+    Without ownership marks, every user whose name has the template's fixed prefix is included. If the template
     has no fixed prefix, any name could match, so only users recorded in this mount count.
     """
     template, now = database.config.username_template, engine.system.now()
-    names = [generate_username(template, database.plugin, part, part, now).name for part in "abcdefgh"]
+    names = [generate_username(template, database.plugin, sample, sample, now).name for sample in "abcdefgh"]
     name_prefix = commonprefix(names)  # noqa: RUF071  -- these are not paths
     async with database.open_change() as execute:
         marks = await execute(

@@ -21,7 +21,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 
-_INCOMPLETE: Final = "'id' or 'mount_accessor' and 'name' must be provided"
+_MISSING_FIELDS_ERROR: Final = "'id' or 'mount_accessor' and 'name' must be provided"
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
@@ -43,7 +43,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     name, accessor = validate_name(request.get("name", "")), request.get("mount_accessor", "")
     alias_id = request.get("id", "")
     if not alias_id and not (name and accessor):
-        raise BadRequest(_INCOMPLETE)
+        raise BadRequest(_MISSING_FIELDS_ERROR)
     mount = engine.require_auth_mount(accessor) if accessor else None
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
@@ -145,7 +145,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
-    is_old_name = prefix == "alias"
+    is_deprecated = prefix == "alias"
     return (
         Path(
             prefix,
@@ -154,10 +154,10 @@ def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
             response_fields=responses.ALIAS,
             help="Create or update an entity alias.",
             title="Create an entity alias",
-            unlisted=is_old_name,
+            unlisted=is_deprecated,
         ),
         Path(
-            f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID.", unlisted=is_old_name
+            f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID.", unlisted=is_deprecated
         ),
         Path(
             f"{prefix}/id/{{id}}",

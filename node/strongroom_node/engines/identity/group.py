@@ -37,7 +37,7 @@ _REMOVAL_BATCH_SIZE: Final = 5000
 
 _MEMBERSHIP_BATCH_SIZE: Final = 1000
 """Number of memberships that one transaction changes. Changes up to this size are atomic, so do not lower it."""
-_EXTERNAL_MEMBERS: Final = "member entities can't be set manually for external groups"
+_EXTERNAL_MEMBERS_ERROR: Final = "member entities can't be set manually for external groups"
 _ALIAS_KEYS: Final = (
     "canonical_id",
     "creation_time",
@@ -96,42 +96,44 @@ def _parse_changes(request: Request) -> dict[str, Any]:
 
 
 def _resolve_group_type(request: Request, before: Group | None) -> str:
-    kind = str(request.get("type", "") or ("internal" if before is None else before.type))
-    if kind not in {"internal", "external"}:
-        raise BadRequest(f'invalid group type "{kind[:64]}"')
-    if before is not None and kind != before.type:
+    group_type = str(request.get("type", "") or ("internal" if before is None else before.type))
+    if group_type not in {"internal", "external"}:
+        raise BadRequest(f'invalid group type "{group_type[:64]}"')
+    if before is not None and group_type != before.type:
         raise BadRequest("group type cannot be changed")
-    if kind == "external" and request.get("member_entity_ids"):
-        raise BadRequest(_EXTERNAL_MEMBERS)
-    if kind == "external" and request.get("member_group_ids"):
+    if group_type == "external" and request.get("member_entity_ids"):
+        raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
+    if group_type == "external" and request.get("member_group_ids"):
         raise BadRequest("member groups can't be set for external groups")
-    return kind
+    return group_type
 
 
 async def _write_group(engine: IdentityEngine, request: Request, find: _FindGroup) -> Response | None:
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _parse_changes(request), engine.store.now()
-    members: list[groups.MemberChange] = []
+    member_changes: list[groups.MemberChange] = []
     await _require_entities(engine, request, find)
     with engine.store.view.transaction() as tx:
         before = find(tx)
-        kind = _resolve_group_type(request, before)
-        base = before or groups.build_group(tx, now, changes.get("name", ""), kind)
+        group_type = _resolve_group_type(request, before)
+        base = before or groups.build_group(tx, now, changes.get("name", ""), group_type)
         groups.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
-        if kind == "internal":
+        if group_type == "internal":
             _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
-            members = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
-            if members and kind == "external":  # an empty list would remove the auth method's members
-                raise BadRequest(_EXTERNAL_MEMBERS)
-            groups.change_members(tx, base.id, members[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
+            member_changes = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
+            if member_changes and group_type == "external":  # an empty list would remove the auth method's members
+                raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
+            groups.change_members(tx, base.id, member_changes[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
         written_index = _require_group(tx, base.id).modify_index
     await tx.commit()
-    for start in range(_MEMBERSHIP_BATCH_SIZE, len(members), _MEMBERSHIP_BATCH_SIZE):
+    for start in range(_MEMBERSHIP_BATCH_SIZE, len(member_changes), _MEMBERSHIP_BATCH_SIZE):
         with engine.store.view.transaction() as tx:
             if _require_group(tx, base.id).modify_index != written_index:
                 raise BadRequest("the group was modified concurrently; read it and try again")
-            groups.change_members(tx, base.id, members[start : start + _MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
+            groups.change_members(
+                tx, base.id, member_changes[start : start + _MEMBERSHIP_BATCH_SIZE], engine.store.ancestors
+            )
         await tx.commit()
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 

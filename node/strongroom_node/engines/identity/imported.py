@@ -59,20 +59,22 @@ def _build_aliases(
     engine: IdentityEngine,
     tx: Transaction,
     fields: dict[str, Any],
-    index: str,
+    index_prefix: str,
     get_stored: Callable[[str], Alias | None],
 ) -> tuple[Alias, ...]:
-    """Build the aliases of a request. `index` is the prefix that maps an alias ID to its owner."""
-    aliases, now, owner = [], engine.store.now(), fields["id"]
+    """Build the aliases of a request. The index at `index_prefix` maps an alias ID to its owner."""
+    aliases, now, owner_id = [], engine.store.now(), fields["id"]
     for imported in _parse_aliases(fields.get("aliases") or []):
-        if tx.get(index + _require_id(imported.id)) not in {None, owner.encode()}:
+        if tx.get(index_prefix + _require_id(imported.id)) not in {None, owner_id.encode()}:
             raise BadRequest(f"the alias ID {imported.id} is already in use")
         mount = engine.require_auth_mount(imported.mount_accessor)
         name, alias = _require_name(imported.name), get_stored(mount.accessor)
         if alias is None or (alias.id, alias.name) != (imported.id, name):
-            alias = entities.build_alias(owner, mount.accessor, mount.type, name, now)
-        custom = validate_metadata(imported.custom_metadata or {})
-        aliases.append(msgspec.structs.replace(alias, id=imported.id, custom_metadata=custom, local=imported.local))
+            alias = entities.build_alias(owner_id, mount.accessor, mount.type, name, now)
+        custom_metadata = validate_metadata(imported.custom_metadata or {})
+        aliases.append(
+            msgspec.structs.replace(alias, id=imported.id, custom_metadata=custom_metadata, local=imported.local)
+        )
     if not len(aliases) == len({alias.id for alias in aliases}) == len({alias.mount_accessor for alias in aliases}):
         raise BadRequest("two aliases have the same ID or auth method")
     return tuple(aliases)

@@ -66,8 +66,8 @@ async def lookup_group(engine: IdentityEngine, request: Request) -> Response | N
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "id": Text("Id."),
-    "name": Text("Name."),
+    "id": Text("ID of the entity or group."),
+    "name": Text("Name of the entity or group."),
     "alias_id": Text("ID of an alias."),
     "alias_name": Text("Name of an alias; needs alias_mount_accessor."),
     "alias_mount_accessor": Text(
@@ -90,6 +90,6 @@ PATHS = (
         update=lookup_group,
         where=Where.ANY,
         response_fields=responses.GROUP,
-        help="Find a group.",
+        help="Look up a group.",
     ),
 )

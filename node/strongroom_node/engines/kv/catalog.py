@@ -12,8 +12,8 @@ from strongroom_storage.view import StorageView
 VERSIONED_PREFIXES: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys")
 """The first path segments under which KV v2 serves a secret."""
 
-NAME_FOLDERS: Final = (METADATA, UNVERSIONED)
-"""The storage folders that have one key for each secret."""
+SECRET_KEY_PREFIXES: Final = (METADATA, UNVERSIONED)
+"""The storage prefixes that have one key for each secret."""
 
 
 def is_kv_mount(mount: Mount) -> bool:
@@ -41,7 +41,7 @@ def list_secret_names(view: StorageView, folder: str, after: str, limit: int) ->
 def has_secret(view: StorageView, name: str) -> bool:
     """Return whether a secret exists. Nothing is decrypted."""
     try:
-        return any(view.index_of(folder + name) for folder in NAME_FOLDERS)
+        return any(view.index_of(prefix + name) for prefix in SECRET_KEY_PREFIXES)
     except InputRefused:  # no record can have this name
         return False
 

@@ -9,7 +9,7 @@ KEYS_MAX: Final = 64
 KEY_BYTES_MAX: Final = 128
 VALUE_BYTES_MAX: Final = 512
 
-_FAILED: Final = "custom_metadata validation failed"
+_ERROR_PREFIX: Final = "custom_metadata validation failed"
 _TEXT = Text()
 
 
@@ -18,7 +18,7 @@ def stringify_values(values: dict[str, Any]) -> dict[str, str]:
     try:
         return {name: "" if value is None else str(_TEXT.coerce(value)) for name, value in values.items()}
     except FieldInvalid as error:
-        raise BadRequest(f"{_FAILED}: {error}") from error
+        raise BadRequest(f"{_ERROR_PREFIX}: {error}") from error
 
 
 def validate(custom: dict[str, str]) -> dict[str, str]:
@@ -52,5 +52,5 @@ def _list_violations(name: str, value: str) -> list[str]:
 
 def _format_errors(*violations: str) -> str:
     count = len(violations)
-    lines = "".join(f"\t* {_FAILED}: {violation}\n" for violation in violations)
+    lines = "".join(f"\t* {_ERROR_PREFIX}: {violation}\n" for violation in violations)
     return f"{count} error{'s' if count > 1 else ''} occurred:\n{lines}\n"

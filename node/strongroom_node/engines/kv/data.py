@@ -41,18 +41,18 @@ def resolve_requested_version(engine: KVEngine, request: Request) -> tuple[Secre
     secret = engine.get_secret(require_read_path(request))
     if secret is None:
         raise NotFound
-    number: int = request.fields.get("version", 0)
-    if number <= 0:
-        number = secret.current
-    version = secret.get_version(number)
+    version_number: int = request.fields.get("version", 0)
+    if version_number <= 0:
+        version_number = secret.current
+    version = secret.get_version(version_number)
     if version is None:
         raise NotFound
-    return secret, number, version
+    return secret, version_number, version
 
 
-def load_version_data(engine: KVEngine, secret: SecretMetadata, number: int) -> bytes:
+def load_version_data(engine: KVEngine, secret: SecretMetadata, version_number: int) -> bytes:
     """Return the JSON of a readable version. Raises NotFound if the version was trimmed in the meantime."""
-    body = engine.view.get(build_data_key(secret, number))
+    body = engine.view.get(build_data_key(secret, version_number))
     if body is None:
         raise NotFound
     return body
@@ -60,12 +60,12 @@ def load_version_data(engine: KVEngine, secret: SecretMetadata, number: int) -> 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return a version's data and metadata, or only the metadata if the version is deleted or destroyed."""
-    secret, number, version = resolve_requested_version(engine, request)
-    metadata = secret.describe_version(number, version)
+    secret, version_number, version = resolve_requested_version(engine, request)
+    metadata = secret.describe_version(version_number, version)
     if version.destroyed or (version.deleted and version.is_deleted(engine.now())):
         return Response(data={"data": None, "metadata": metadata}, missing=True)
-    data = {"data": msgspec.Raw(load_version_data(engine, secret, number)), "metadata": metadata}
-    return Response(data=data, source=secret if number == secret.current else None)
+    data = {"data": msgspec.Raw(load_version_data(engine, secret, version_number)), "metadata": metadata}
+    return Response(data=data, source=secret if version_number == secret.current else None)
 
 
 def parse_cas(request: Request) -> int | None:
@@ -74,10 +74,10 @@ def parse_cas(request: Request) -> int | None:
     if not options or "cas" not in options:
         return None
     try:
-        number: int = _CAS.coerce(options["cas"])
+        cas: int = _CAS.coerce(options["cas"])
     except FieldInvalid as error:
         raise BadRequest("error parsing check-and-set parameter") from error
-    return number
+    return cas
 
 
 def check_cas(config: Config, secret: SecretMetadata | None, cas: int | None) -> None:
@@ -103,7 +103,7 @@ def add_and_trim_versions(
     """Write a new version, and delete the versions that exceed `max_versions`."""
     now = engine.now()
     after, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
-    erased_keys = [build_data_key(after, number) for number in trimmed_versions]
+    erased_keys = [build_data_key(after, version_number) for version_number in trimmed_versions]
     bodies = ((after.current, body),)
     store_secret(engine, tx, path, after, bodies=bodies, erased_keys=erased_keys, config=config, operation=operation)
     return after

@@ -71,9 +71,9 @@ def new_secret(now: int) -> SecretMetadata:
     return SecretMetadata(id=generate_secret_id(), created=now, updated=now)
 
 
-def build_data_key(secret: SecretMetadata, number: int) -> str:
+def build_data_key(secret: SecretMetadata, version_number: int) -> str:
     """Return the storage key of a version's data."""
-    return f"{VERSIONS}{secret.id}/{number}"
+    return f"{VERSIONS}{secret.id}/{version_number}"
 
 
 def require_read_path(request: Request) -> str:
@@ -116,14 +116,14 @@ async def rebuild_empty_response(engine: KVEngine, request: Request) -> Response
     return None
 
 
-def build_v2_record_key(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
+def build_v2_record_key(_engine: KVEngine, captures: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v2 secret's record, which changes with every version."""
-    return _build_record_key(METADATA, names["path"])
+    return _build_record_key(METADATA, captures["path"])
 
 
-def build_v1_record_key(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
+def build_v1_record_key(_engine: KVEngine, captures: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v1 secret."""
-    return _build_record_key(UNVERSIONED, names["path"])
+    return _build_record_key(UNVERSIONED, captures["path"])
 
 
 def _build_record_key(prefix: str, path: str) -> str | None:

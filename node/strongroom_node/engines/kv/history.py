@@ -17,7 +17,7 @@ MICROS_MAX: Final = 253_402_300_799_999_999
 """The end of the year 9999, the last time that RFC 3339 can express."""
 
 _Micros = Annotated[int, msgspec.Meta(ge=0, le=MICROS_MAX)]
-_Number = Annotated[int, msgspec.Meta(ge=0, le=1 << 53)]
+_VersionNumber = Annotated[int, msgspec.Meta(ge=0, le=1 << 53)]
 
 
 class ImportedVersion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -38,8 +38,8 @@ class ImportedHistory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     created: _Micros
     updated: _Micros
-    current: _Number = 0
-    oldest: _Number = 0
+    current: _VersionNumber = 0
+    oldest: _VersionNumber = 0
     versions: Annotated[tuple[ImportedVersion, ...], msgspec.Meta(max_length=VERSIONS_MAX)] = ()
     max_versions: Annotated[int, msgspec.Meta(ge=0, le=VERSIONS_MAX)] = 0
     cas_required: bool = False

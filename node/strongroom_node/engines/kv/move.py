@@ -12,7 +12,7 @@ from strongroom_node.engines.kv.store import list_data_keys, load_body, store_se
 from strongroom_storage.transaction import Transaction
 
 _RECORD_GROWTH_BYTES: Final = 16
-"""More than the time of arrival adds to a record."""
+"""Upper bound for the bytes that setting `arrived_at` adds to a record."""
 
 
 class MountTransaction(NamedTuple):
@@ -59,7 +59,7 @@ class SecretMover:
     def transfer(
         self, source: MountTransaction, target: MountTransaction, name: str, target_name: str, secret: SecretMetadata
     ) -> None:
-        """Move or copy one secret to a free name. The two transactions are one, on the view of each engine."""
+        """Move or copy one secret to an unused name. `source` and `target` are two views of one transaction."""
         now = self.target.now()
         if self.is_rename:
             store_secret(self.source, source.tx, name, None, config=source.config)

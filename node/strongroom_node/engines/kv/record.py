@@ -52,7 +52,7 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     origin: tuple[int, int] | None = None
 
     def is_deleted(self, now: int) -> bool:
-        """Check whether the deletion time has passed."""
+        """Return whether the deletion time has passed."""
         return 0 < self.deleted <= now
 
     def is_deleted_or_destroyed(self, now: int) -> bool:
@@ -79,13 +79,13 @@ class Gap(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
-    """A secret's record. `versions` holds every number from `first_version` to `current` without a gap.
+    """A secret's record. `versions` holds every number from `first_version` to `current`, consecutively.
 
     `id` is part of the storage prefix of its data. `oldest` is Vault's `oldest_version`: 0 until the number of versions
     first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
     the entire record. An older node that rewrites the record drops the authors and all references to them.
 
-    `gaps` lets undo find a past state. They are complete for all times from `gaps_known_from` on.
+    `gaps` lists past periods of deletion, for undo. The list is complete from the time `gaps_known_from` on.
     """
 
     id: str
@@ -124,7 +124,7 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         return any(0 < version.deleted <= now and not version.destroyed for version in self.versions)
 
     def has_own_metadata(self) -> bool:
-        """Return whether writes of data alone, without one to `metadata/`, could not have created this record."""
+        """Return whether the record has settings from a write to `metadata/`, or has no versions."""
         return bool(self.custom or self.max_versions or self.cas_required or self.delete_after or not self.versions)
 
     def describe_version(self, number: int, version: SecretVersion) -> dict[str, Any]:

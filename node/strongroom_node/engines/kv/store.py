@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
 
 SYNC_FILTER_BYTES: Final = 4096
-"""With 1,000 synced secrets in a mount, 3 % of the other paths pay for a lookup. Stored filters fix this size."""
+"""With 1,000 synced secrets in a mount, 3 % of the other paths need a lookup. The size is part of the stored format."""
 
 _CONFIG_DEFAULT: Final = Config()
 
@@ -43,7 +43,7 @@ def store_secret(
     """Write the record of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
 
     `bodies` holds the number and JSON of each version whose data is not stored yet. `erased_keys` names the data to
-    delete, from `build_data_key` or `list_data_keys`. All other data stays, so a record can change its path alone.
+    delete, from `build_data_key` or `list_data_keys`. Other data is not touched, so a rename moves only the record.
     A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
     `operation` names the event of a write; "" emits none.
     """
@@ -59,12 +59,12 @@ def store_secret(
     if secret is None:
         tx.delete(METADATA + path)
         return
-    for number, body in bodies:
-        tx.put(build_data_key(secret, number), body)
+    for version_number, body in bodies:
+        tx.put(build_data_key(secret, version_number), body)
     tx.put_checked(METADATA + path, record.encode(secret), record.decode_secret, secret)
 
 
-def report_changes(tx: Transaction, path: str) -> None:
+def enable_sync_for_path(tx: Transaction, path: str) -> None:
     """Make `store_secret` report every later change at `path` to secret sync. `tx` is on the engine's view."""
     config, checksum = load_config(tx), crc32(path.encode())
     sync_filter = bytearray(config.sync_filter or SYNC_FILTER_BYTES)
@@ -75,12 +75,12 @@ def report_changes(tx: Transaction, path: str) -> None:
 
 def list_data_keys(secret: SecretMetadata) -> list[str]:
     """Return the storage keys of all versions that have data."""
-    return [build_data_key(secret, number) for number in secret.list_stored_versions()]
+    return [build_data_key(secret, version_number) for version_number in secret.list_stored_versions()]
 
 
-def load_body(tx: Transaction, path: str, secret: SecretMetadata, number: int) -> bytes:
+def load_body(tx: Transaction, path: str, secret: SecretMetadata, version_number: int) -> bytes:
     """Read the JSON of a version that is not destroyed. Raises Internal if it is missing, as in a corrupt store."""
-    body = tx.get(build_data_key(secret, number))
+    body = tx.get(build_data_key(secret, version_number))
     if body is None:
-        raise Internal(f"the data of version {number} of {path} is missing")
+        raise Internal(f"the data of version {version_number} of {path} is missing")
     return body

@@ -1,4 +1,4 @@
-"""Plan and carry out the undo of one KV v2 secret, from its record, the trash and a snapshot."""
+"""Plan and apply the undo of one KV v2 secret, from its record, the trash and a snapshot."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,9 +15,9 @@ from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, load_config, store_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, restore_secret
 from strongroom_node.engines.kv.undo_plan import (
-    Source,
-    Step,
+    RestoreSource,
     UndoPlan,
+    VersionAction,
     get_origin,
     plan_undo_to_snapshot,
     plan_undo_to_time,
@@ -25,8 +25,8 @@ from strongroom_node.engines.kv.undo_plan import (
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-_KEY_BYTES: Final = 200
-"""More than a storage key without the secret's name, or than what a step adds to a record besides its author."""
+_OVERHEAD_BYTES: Final = 200
+"""Upper bound for a storage key without the secret's name, and for a record's growth apart from its author."""
 
 
 @dataclass(slots=True, repr=False)
@@ -57,7 +57,7 @@ class SecretUndo(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SecretUndoer:
-    """Returns secrets to `time`, or to the snapshot if `time` is None.
+    """Reverts secrets to their state at `time`, or to the snapshot if `time` is None.
 
     `trash_keys` maps a name to the trash entry of the secret that had the name at that time.
     """
@@ -88,24 +88,26 @@ class SecretUndoer:
         return is_trash_current and tx.get(METADATA + undo.name) == undo.packed
 
     def measure(self, undo: SecretUndo) -> int:
-        """Estimate from above the bytes that `apply` adds to a transaction."""
+        """Return an upper bound for the bytes that `apply` adds to a transaction."""
         plan, secret, archived = undo.plan, undo.secret, undo.archived
-        record_bytes = len(record.encode((undo.name, secret, self.author, archived and archived.custom))) + _KEY_BYTES
+        record_bytes = (
+            len(record.encode((undo.name, secret, self.author, archived and archived.custom))) + _OVERHEAD_BYTES
+        )
         record_bytes += measure_event(self.engine, undo.name)
         size = record_bytes * (bool(plan.restore) + bool(plan.step) + plan.restores_metadata)
-        if archived is not None and plan.restore is Source.SNAPSHOT:
-            size += sum(len(self.archive.records[key]) + _KEY_BYTES for key in list_data_keys(archived))
-        if secret is not None and plan.step is Step.ROLL_BACK:
+        if archived is not None and plan.restore is RestoreSource.SNAPSHOT:
+            size += sum(len(self.archive.records[key]) + _OVERHEAD_BYTES for key in list_data_keys(archived))
+        if secret is not None and plan.step is VersionAction.ROLL_BACK:
             key = build_data_key(archived if archived and plan.is_from_snapshot else secret, plan.version)
-            size += max(len(self.archive.records.get(key, b"")), self.engine.view.size_of(key)) + _KEY_BYTES
+            size += max(len(self.archive.records.get(key, b"")), self.engine.view.size_of(key)) + _OVERHEAD_BYTES
         return size
 
     def apply(self, tx: Transaction, undo: SecretUndo) -> None:
         """Write a plan that is current in this transaction."""
         name, plan, secret, trashed, archived, _ = undo
-        if trashed is not None and plan.restore is Source.TRASH:
+        if trashed is not None and plan.restore is RestoreSource.TRASH:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
-        elif archived is not None and plan.restore is Source.SNAPSHOT:
+        elif archived is not None and plan.restore is RestoreSource.SNAPSHOT:
             # The old ID may still be in use, by the trash or by a secret that was moved.
             secret = msgspec.structs.replace(archived, id=generate_secret_id(), arrived_at=self.engine.now())
             bodies = [(n, self.archive.records[build_data_key(archived, n)]) for n in archived.list_stored_versions()]
@@ -113,23 +115,25 @@ class SecretUndoer:
         if secret is None:
             return
         if plan.step:
-            secret = self._take_step(tx, undo, secret)
+            secret = self._apply_step(tx, undo, secret)
         if archived is not None and plan.restores_metadata:
             secret = msgspec.structs.replace(secret, custom=archived.custom)
             store_secret(self.engine, tx, name, secret, operation="metadata-write")
 
-    def _take_step(self, tx: Transaction, undo: SecretUndo, secret: SecretMetadata) -> SecretMetadata:
+    def _apply_step(self, tx: Transaction, undo: SecretUndo, secret: SecretMetadata) -> SecretMetadata:
         name, plan, archived = undo.name, undo.plan, undo.archived
         config, number, now = load_config(tx), plan.version, self.engine.now()
-        if plan.step is Step.ROLL_BACK:
+        if plan.step is VersionAction.ROLL_BACK:
             if archived is not None and plan.is_from_snapshot:
                 body, origin = self.archive.records[build_data_key(archived, number)], get_origin(archived, number)
             else:
                 body, origin = load_body(tx, name, secret, number), get_origin(secret, number)
             return add_and_trim_versions(self.engine, tx, name, config, secret, body, self.author, origin)
-        if plan.step is Step.UNDELETE:
+        if plan.step is VersionAction.UNDELETE:
             secret = record.undelete_versions(config, secret, {number}, now, self.author)
         else:
             secret = record.delete_versions(secret, {number}, now, self.author)
-        store_secret(self.engine, tx, name, secret, operation="undelete" if plan.step is Step.UNDELETE else "delete")
+        store_secret(
+            self.engine, tx, name, secret, operation="undelete" if plan.step is VersionAction.UNDELETE else "delete"
+        )
         return secret

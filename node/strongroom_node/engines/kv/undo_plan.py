@@ -11,8 +11,8 @@ from typing import NamedTuple
 from strongroom_node.engines.kv.record import SecretMetadata
 
 
-class Step(StrEnum):
-    """A change of a secret's current version."""
+class VersionAction(StrEnum):
+    """The step of an undo that changes a secret's current version."""
 
     NONE = ""
     ROLL_BACK = "roll_back"
@@ -20,7 +20,7 @@ class Step(StrEnum):
     DELETE = "delete"
 
 
-class Source(StrEnum):
+class RestoreSource(StrEnum):
     """Where a secret or a value comes from, if not from the live record."""
 
     NONE = ""
@@ -28,7 +28,7 @@ class Source(StrEnum):
     SNAPSHOT = "snapshot"
 
 
-class Problem(StrEnum):
+class UndoProblem(StrEnum):
     """Why a secret cannot return to its past state."""
 
     DESTROYED = "destroyed"
@@ -41,27 +41,27 @@ class Problem(StrEnum):
 
 
 class UndoPlan(NamedTuple):
-    """The writes for one secret, in order: restore the whole secret, take the step, restore its custom metadata.
+    """The writes for one secret, in order: restore the whole secret, apply `step`, restore its custom metadata.
 
     `version` is the step's version, which is the snapshot's if `is_from_snapshot`.
     """
 
-    restore: Source = Source.NONE
-    step: Step = Step.NONE
+    restore: RestoreSource = RestoreSource.NONE
+    step: VersionAction = VersionAction.NONE
     version: int = 0
     is_from_snapshot: bool = False
     restores_metadata: bool = False
-    problem: Problem | None = None
+    problem: UndoProblem | None = None
 
 
 NO_CHANGE = UndoPlan()
 
 
 class PastState(NamedTuple):
-    """The version that a read returned at some time, or 0 if it returned none. With a problem, its data is gone."""
+    """The version that a read returned at some time, or 0 if it returned none. `problem` prevents a restore."""
 
     version: int = 0
-    problem: Problem | None = None
+    problem: UndoProblem | None = None
 
 
 def has_existed(secret: SecretMetadata, time: int) -> bool:
@@ -71,27 +71,27 @@ def has_existed(secret: SecretMetadata, time: int) -> bool:
 
 def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
     """Return what a read of the secret's latest version returned at a time."""
-    age = next(
-        (age for age, candidate in enumerate(reversed(secret.versions)) if candidate.created <= time),
+    newer_count = next(
+        (newer_count for newer_count, candidate in enumerate(reversed(secret.versions)) if candidate.created <= time),
         len(secret.versions),
     )
-    later_times = [version.created for version in secret.versions[len(secret.versions) - age :]]
+    later_times = [version.created for version in secret.versions[len(secret.versions) - newer_count :]]
     if any(earlier > later for earlier, later in pairwise([*later_times, now])):
-        return PastState(problem=Problem.OUT_OF_ORDER)  # the clock stepped back, and may have passed the time again
+        return PastState(problem=UndoProblem.OUT_OF_ORDER)  # the clock stepped back, and may have passed the time again
     if not has_existed(secret, time):
         return PastState()
     if time < secret.gaps_known_from:
-        return PastState(problem=Problem.HISTORY_INCOMPLETE)
-    number = secret.current - age
+        return PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
+    number = secret.current - newer_count
     if (version := secret.get_version(number)) is None:
-        return PastState(problem=Problem.TRIMMED if secret.first_version > 1 else None)
+        return PastState(problem=UndoProblem.TRIMMED if secret.first_version > 1 else None)
     if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_gap(secret, number, time):
         return PastState()
-    return PastState(number, Problem.DESTROYED if version.destroyed else None)
+    return PastState(number, UndoProblem.DESTROYED if version.destroyed else None)
 
 
 def get_origin(secret: SecretMetadata, number: int) -> tuple[int, int]:
-    """Return what identifies the data of a retained version."""
+    """Return the number and creation time of the version that first had this version's data."""
     version = secret.versions[number - secret.first_version]
     return version.origin or (number, version.created)
 
@@ -104,64 +104,70 @@ def plan_undo_to_time(
     archived: SecretMetadata | None = None,
     archive_time: int = 0,
 ) -> UndoPlan:
-    """Plan the return of a path to a time. `trashed` was there then, and has been removed since.
+    """Plan the writes that revert a path to its state at `time`. `trashed` was at the path then, if it is set.
 
-    `archived` is the path's record in a snapshot of `archive_time`. It supplies only what the others cannot.
+    `archived` is the path's record in a snapshot of `archive_time`. It is only a fallback.
     """
     if live is not None and trashed is not None:
-        return UndoPlan(problem=Problem.PATH_REUSED)
-    secret, restore = (live, Source.NONE) if trashed is None else (trashed, Source.TRASH)
+        return UndoPlan(problem=UndoProblem.PATH_REUSED)
+    secret, restore = (live, RestoreSource.NONE) if trashed is None else (trashed, RestoreSource.TRASH)
     if secret is None:
         if archived is None or not has_existed(archived, time):
             return NO_CHANGE
-        secret, restore, archived = archived, Source.SNAPSHOT, None
+        secret, restore, archived = archived, RestoreSource.SNAPSHOT, None
     past = find_past_state(secret, time, now)
     plan = _plan_step(secret, secret, past, now)
     if archived is not None and (plan.problem or not _is_created_by(secret, time)):
         archived_past = find_past_state(archived, time, now)
-        if _is_substitute(secret, past, archived, archived_past, is_recent=archive_time >= time):
+        if _can_snapshot_supply_state(secret, past, archived, archived_past, is_recent=archive_time >= time):
             plan = _plan_step(secret, archived, archived_past, now)
     return plan if plan.problem else plan._replace(restore=restore)
 
 
 def plan_undo_to_snapshot(live: SecretMetadata | None, archived: SecretMetadata | None, now: int) -> UndoPlan:
-    """Plan the return of a path to its latest state in a snapshot."""
+    """Plan the writes that revert a path to its latest state in a snapshot."""
     if live is None:
-        return NO_CHANGE if archived is None else UndoPlan(restore=Source.SNAPSHOT)
+        return NO_CHANGE if archived is None else UndoPlan(restore=RestoreSource.SNAPSHOT)
     if archived is None:
         return _plan_step(live, live, PastState(), now)
     plan = _plan_step(live, archived, PastState(archived.current if _is_readable(archived, now) else 0), now)
     return plan._replace(restores_metadata=live.custom != archived.custom)
 
 
-def _plan_step(secret: SecretMetadata, history: SecretMetadata, past: PastState, now: int) -> UndoPlan:
-    """Plan the step that takes `secret` to a state of `history`, which is the secret itself or a snapshot's record."""
+def _plan_step(secret: SecretMetadata, source_record: SecretMetadata, past: PastState, now: int) -> UndoPlan:
+    """Plan the step that takes `secret` to a state of `source_record`, its own record or a snapshot's."""
     is_readable = _is_readable(secret, now)
-    if past.version and secret.versions and get_origin(secret, secret.current) == get_origin(history, past.version):
+    if (
+        past.version
+        and secret.versions
+        and get_origin(secret, secret.current) == get_origin(source_record, past.version)
+    ):
         if is_readable:
             return NO_CHANGE
         if not secret.versions[-1].destroyed:
-            return UndoPlan(step=Step.UNDELETE, version=secret.current)
+            return UndoPlan(step=VersionAction.UNDELETE, version=secret.current)
     if past.problem:
         return UndoPlan(version=past.version, problem=past.problem)
     if past.version:
-        return UndoPlan(step=Step.ROLL_BACK, version=past.version, is_from_snapshot=history is not secret)
-    return UndoPlan(step=Step.DELETE, version=secret.current) if is_readable else NO_CHANGE
+        return UndoPlan(
+            step=VersionAction.ROLL_BACK, version=past.version, is_from_snapshot=source_record is not secret
+        )
+    return UndoPlan(step=VersionAction.DELETE, version=secret.current) if is_readable else NO_CHANGE
 
 
-def _is_substitute(
+def _can_snapshot_supply_state(
     secret: SecretMetadata, past: PastState, archived: SecretMetadata, archived_past: PastState, *, is_recent: bool
 ) -> bool:
     """Return whether a snapshot has the state that a record lacks. An older snapshot may have missed a version."""
-    if archived_past.problem or past.problem is Problem.OUT_OF_ORDER:
+    if archived_past.problem or past.problem is UndoProblem.OUT_OF_ORDER:
         return False
     if past.problem is None:  # the secret is newer than the time, and the snapshot may have its predecessor
         return bool(archived_past.version)
     if archived.created != secret.created:
         return False
-    if past.problem is Problem.DESTROYED:
+    if past.problem is UndoProblem.DESTROYED:
         return archived_past.version == past.version
-    return is_recent or (past.problem is Problem.TRIMMED and archived.current + 1 >= secret.first_version)
+    return is_recent or (past.problem is UndoProblem.TRIMMED and archived.current + 1 >= secret.first_version)
 
 
 def _is_created_by(secret: SecretMetadata, time: int) -> bool:

@@ -47,16 +47,16 @@ def require_upgraded(handler: Handler) -> Handler:
 
 async def finish_upgrade(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> None:
     """Upgrade until the deadline, or wait for the request that is upgrading. Raises BadRequest if secrets remain."""
-    was_locked = engine.upgrade_lock.locked()
+    is_other_request_upgrading = engine.upgrade_lock.locked()
     async with engine.upgrade_lock:
         deadline = time.monotonic() + seconds_max
         while not engine.is_upgraded and engine.view.walk(UNVERSIONED, limit=1):
-            if was_locked or time.monotonic() > deadline:
+            if is_other_request_upgrading or time.monotonic() > deadline:
                 raise BadRequest(_UPGRADING)
             with engine.view.transaction() as tx:
                 upgraded_count = upgrade_batch(engine, tx)
             await tx.commit()
-            was_locked = upgraded_count == 0  # all remaining secrets are in flight in another request
+            is_other_request_upgrading = upgraded_count == 0  # all remaining secrets are in flight in another request
         engine.is_upgraded = True
 
 

@@ -21,7 +21,7 @@ from strongroom_node.sdk.response import Response
 _INT = Int()
 
 
-class _Versions(StringList):
+class _VersionList(StringList):
     """Version numbers, as a list or a comma-separated string."""
 
     __slots__ = ()
@@ -32,15 +32,15 @@ class _Versions(StringList):
 
 
 def _require_version_numbers(request: Request, message: str) -> set[int]:
-    numbers: list[int] = request.get("versions", [])
-    if not numbers:
+    version_numbers: list[int] = request.get("versions", [])
+    if not version_numbers:
         raise BadRequest(message)
-    return set(numbers)
+    return set(version_numbers)
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
     """Soft-delete versions."""
-    path, numbers, now = (
+    path, version_numbers, now = (
         require_write_path(request),
         _require_version_numbers(request, "No version number provided"),
         engine.now(),
@@ -48,7 +48,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
-            changed = record.delete_versions(secret, numbers, now, identify_author(request))
+            changed = record.delete_versions(secret, version_numbers, now, identify_author(request))
             if changed is not secret:
                 store_secret(engine, tx, path, changed, operation="delete")
     await tx.commit()
@@ -57,7 +57,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 async def undelete(engine: KVEngine, request: Request) -> Response | None:
     """Restore soft-deleted versions."""
-    path, numbers, now = (
+    path, version_numbers, now = (
         require_write_path(request),
         _require_version_numbers(request, "No version number provided"),
         engine.now(),
@@ -66,7 +66,7 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
         secret = load_secret(tx, path)
         if secret is not None:
             changed = record.undelete_versions(
-                load_config(tx), secret, numbers, now, identify_author(request, "undelete")
+                load_config(tx), secret, version_numbers, now, identify_author(request, "undelete")
             )
             if changed is not secret:
                 store_secret(engine, tx, path, changed, operation="undelete")
@@ -76,11 +76,14 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
 
 async def destroy(engine: KVEngine, request: Request) -> Response | None:
     """Permanently delete the data of versions."""
-    path, numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
+    path, version_numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
-        if secret is not None and (changed := record.destroy_versions(secret, numbers, engine.now())) is not secret:
-            erased_keys = [build_data_key(secret, n) for n in secret.list_stored_versions() if n in numbers]
+        if (
+            secret is not None
+            and (changed := record.destroy_versions(secret, version_numbers, engine.now())) is not secret
+        ):
+            erased_keys = [build_data_key(secret, n) for n in secret.list_stored_versions() if n in version_numbers]
             store_secret(engine, tx, path, changed, erased_keys=erased_keys, operation="destroy")
     await tx.commit()
     return None
@@ -88,7 +91,7 @@ async def destroy(engine: KVEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     "path": Text("Location of the secret."),
-    "versions": _Versions("Version numbers."),
+    "versions": _VersionList("Version numbers."),
 }
 
 _REBUILD_RESPONSE: Final = require_upgraded(rebuild_empty_response)

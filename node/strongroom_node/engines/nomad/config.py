@@ -26,7 +26,7 @@ from strongroom_node.sdk.api import (
     parse_base_url,
 )
 
-FIRST_FORMAT: Final = 4
+REQUIRED_STORAGE_FORMAT: Final = 4
 """An older node lacks this engine, and could not revoke its leases."""
 
 NAME_BYTES_MAX: Final = 256
@@ -83,8 +83,8 @@ def _is_tls_valid(config: Config) -> bool:
 
 
 async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
-    if not engine.view.is_format_readable(FIRST_FORMAT):
-        raise BadRequest(f"the nomad engine needs storage format {FIRST_FORMAT}: upgrade all nodes first")
+    if not engine.view.is_format_readable(REQUIRED_STORAGE_FORMAT):
+        raise BadRequest(f"the nomad engine needs storage format {REQUIRED_STORAGE_FORMAT}: upgrade all nodes first")
     before = ACCESS.get(engine.view)
     config = update_config(before, request)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)

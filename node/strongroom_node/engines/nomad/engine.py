@@ -120,10 +120,10 @@ class NomadEngine(Engine):
         await self._client.close()
 
 
-def decode_response(response: WebResponse, kind: type[T]) -> T:
+def decode_response(response: WebResponse, response_type: type[T]) -> T:
     """Decode the body of a successful response. Raises SystemUnreachable, because the outcome is then unknown."""
     try:
-        return msgspec.json.decode(response.body, type=kind)
+        return msgspec.json.decode(response.body, type=response_type)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise SystemUnreachable("the response is not from Nomad's ACL API; check config/access") from None
 

@@ -27,7 +27,7 @@ from strongroom_node.sdk.engine import EngineType
 async def run_periodic_work(engine: PKIEngine) -> float:
     """Run a mount's periodic work: rebuild CRLs that expire soon, tidy, and delete expired ACME records.
 
-    Return when more is due.
+    Return the time at which the next work is due.
     """
     return min(await refresh_crls(engine), await tidy.run_periodic_tidy(engine), await delete_due_records(engine))
 

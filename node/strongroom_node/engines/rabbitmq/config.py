@@ -138,7 +138,7 @@ PATHS = (
         "config/connection",
         fields={
             "connection_uri": Text("URL of RabbitMQ's management API.", required=True),
-            "username": Text("Its administrator.", required=True),
+            "username": Text("Name of a RabbitMQ administrator.", required=True),
             "password": Text("The administrator's password.", secret=True, required=True),
             "verify_connection": Bool("Whether to verify the connection before storing it.", default=True),
             "password_policy": Text("Password policy for new users.", of="/sys/policies/password"),

@@ -37,41 +37,43 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     connection = engine.get_connection_config()
     engine.system.connection().require()
     display_name = "" if request.auth is None else request.auth.display_name
-    user = generate_username(connection.username_template, display_name, name, engine.system.now())
+    username = generate_username(connection.username_template, display_name, name, engine.system.now())
     password = engine.system.generate_password(connection.password_policy)
     lease_config = LEASE.get(engine.view) or RabbitMQLeaseConfig()
-    secret = Secret(USER.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"username": user})
+    secret = Secret(USER.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"username": username})
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
-    await _require_unused_name(engine, user)
-    async with Creation(intent, undo=partial(_delete_user, engine, user)) as creation:
-        for path, body in plan_creation_requests(user, password, role):
+    await _require_unused_name(engine, username)
+    async with Creation(intent, undo=partial(_delete_user, engine, username)) as creation:
+        for path, body in plan_creation_requests(username, password, role):
             await creation.send(partial(engine.call_api, "make", "PUT", *path, body=body))
-    return await intent.settle({"username": user, "password": password})
+    return await intent.settle({"username": username, "password": password})
 
 
-async def _require_unused_name(engine: RabbitMQEngine, user: str) -> None:
+async def _require_unused_name(engine: RabbitMQEngine, username: str) -> None:
     """Raise BadRequest if the user exists. Creating it would change its password, and revocation would delete it."""
     with suppress(ResourceNotFound):
-        await engine.call_api("make", "GET", "users", user)
-        raise BadRequest(f"RabbitMQ has a user {user!r} already; username_template needs (uuid) or (random 20)")
+        await engine.call_api("make", "GET", "users", username)
+        raise BadRequest(f"RabbitMQ has a user {username!r} already; username_template needs (uuid) or (random 20)")
 
 
-def plan_creation_requests(user: str, password: str, role: Role) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
+def plan_creation_requests(
+    username: str, password: str, role: Role
+) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
     """Yield the path and body of each API request that creates a user, in order."""
-    yield ("users", user), {"password": password, "tags": role.tags}
+    yield ("users", username), {"password": password, "tags": role.tags}
     for vhost, patterns in role.vhosts.items():
-        yield ("permissions", vhost, user), {"configure": "", "write": "", "read": "", **patterns}
+        yield ("permissions", vhost, username), {"configure": "", "write": "", "read": "", **patterns}
     for vhost, exchanges in role.vhost_topics.items():
         for exchange, patterns in exchanges.items():
-            yield ("topic-permissions", vhost, user), {"exchange": exchange, "write": "", "read": "", **patterns}
+            yield ("topic-permissions", vhost, username), {"exchange": exchange, "write": "", "read": "", **patterns}
 
 
-async def _delete_user(engine: RabbitMQEngine, user: str) -> None:
+async def _delete_user(engine: RabbitMQEngine, username: str) -> None:
     """Delete a user if it exists. RabbitMQ closes its connections."""
     with suppress(ResourceNotFound):
-        await engine.call_api("remove", "DELETE", "users", user)
+        await engine.call_api("remove", "DELETE", "users", username)
 
 
 async def _revoke_lease(engine: RabbitMQEngine, request: Request) -> Response | None:

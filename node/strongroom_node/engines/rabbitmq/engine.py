@@ -74,7 +74,7 @@ class RabbitMQEngine(Engine):
         return config
 
     async def call_api(self, operation: str, method: str, *path: str, body: Any = None) -> None:
-        """Send one API request to the given path segments. `operation` is "make" or "remove".
+        """Send one API request to the given path segments. `operation` is the metrics label: "make" or "remove".
 
         Raises ResourceNotFound, BadRequest for other errors of the caller, SystemRejected and SystemUnreachable.
         """
@@ -94,8 +94,8 @@ async def send_request(
 ) -> web.WebResponse:
     """Send one API request and return the response. Raises SystemUnreachable, or SystemRejected for wrong settings."""
     url = "/".join((connection.connection_uri.rstrip("/"), "api", *(quote(part, safe="") for part in path)))
-    login = encode_base64(f"{connection.username}:{connection.password}".encode())
-    headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
+    basic_credentials = encode_base64(f"{connection.username}:{connection.password}".encode())
+    headers = {"Authorization": f"Basic {basic_credentials}", "Content-Type": "application/json"}
     try:
         response = await client.send_request(
             method, url, headers=headers, body=None if body is None else msgspec.json.encode(body)

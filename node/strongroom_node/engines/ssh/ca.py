@@ -12,10 +12,10 @@ from strongroom_node.engines.ssh.issuer_store import (
     Issuer,
     StoredCA,
     build_stored_ca,
+    check_issuer_limit,
     find_issuer_with_key,
     get_default_issuer,
     put_default_issuer,
-    require_free_slot,
     require_same_location,
 )
 from strongroom_node.engines.ssh.keypair import PrivateKey
@@ -29,14 +29,14 @@ from strongroom_storage.view import StorageView
 
 RSA_BITS_DEFAULT: Final = 4096
 _ALREADY_CONFIGURED: Final = "keys are already configured; delete them before reconfiguring"
-_MISSING: Final = "keys haven't been configured yet"  # Terraform compares the whole text
+_NOT_CONFIGURED: Final = "keys haven't been configured yet"  # Terraform compares the whole text
 
 
 def require_ca(engine: SSHEngine) -> Issuer:
     """Return the mount's default issuer. Raise BadRequest if none is configured."""
     ca = get_default_issuer(engine.view)
     if ca is None:
-        raise BadRequest(_MISSING)
+        raise BadRequest(_NOT_CONFIGURED)
     return ca
 
 
@@ -91,7 +91,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
             require_same_location(existing.stored, stored)
             stored = existing.stored  # roles may refer to its name or ID
         else:
-            require_free_slot(tx)
+            check_issuer_limit(tx)
         put_default_issuer(tx, stored)
     await tx.commit()
     is_explicit_import = request.has("generate_signing_key") and not is_generated  # only this is a 204 in Vault

@@ -26,7 +26,7 @@ NO_DEFAULT: Final = "no default issuer currently configured"
 ISSUERS_MAX: Final = 100
 """Maximum issuers of a mount. Resolving a name reads them all, also for callers without a token."""
 
-_FORMAT: Final = 4
+_MULTIPLE_ISSUERS_FORMAT: Final = 4
 
 
 class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -119,7 +119,7 @@ def find_issuer_with_key(tx: Transaction, stored: StoredCA) -> Issuer | None:
 
 
 def require_same_location(existing: StoredCA, stored: StoredCA) -> None:
-    """Raise BadRequest if an issuer has this key elsewhere, instead of suggesting that it moved into an HSM."""
+    """Raise BadRequest if the two records differ in `external_key_ref`: a key never moves into or out of an HSM."""
     if existing.external_key_ref != stored.external_key_ref:
         raise BadRequest(f"the issuer {existing.id} has this key, with another external_key_ref: delete it first")
 
@@ -152,16 +152,16 @@ def put_default_issuer(tx: Transaction, stored: StoredCA) -> None:
     CA.put(tx, "", None, stored)
 
 
-def require_free_slot(tx: Transaction) -> None:
-    """Raise BadRequest if the mount has as many issuers as it may."""
+def check_issuer_limit(tx: Transaction) -> None:
+    """Raise BadRequest if the mount already has `ISSUERS_MAX` issuers."""
     if sum(1 for _ in iterate_issuers(tx)) >= ISSUERS_MAX:
         raise BadRequest(f"a mount can have at most {ISSUERS_MAX} issuers: delete one that no longer signs")
 
 
 def require_issuer_format(view: StorageView) -> None:
     """Raise BadRequest while a node of the cluster would ignore `issuer_ref` and sign with the default issuer."""
-    if not view.is_format_readable(_FORMAT):
+    if not view.is_format_readable(_MULTIPLE_ISSUERS_FORMAT):
         raise BadRequest(
-            f"several or named SSH issuers need storage format {_FORMAT}, which not all nodes of this cluster support "
-            "yet: upgrade them first"
+            f"several or named SSH issuers need storage format {_MULTIPLE_ISSUERS_FORMAT}, "
+            "which not all nodes of this cluster support yet: upgrade them first"
         )

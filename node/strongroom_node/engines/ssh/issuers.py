@@ -12,6 +12,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     CA,
     DEFAULT_REFERENCE,
     StoredCA,
+    check_issuer_limit,
     find_issuer,
     find_issuer_with_key,
     get_default_issuer,
@@ -19,7 +20,6 @@ from strongroom_node.engines.ssh.issuer_store import (
     locate_issuer,
     put_default_issuer,
     put_issuer,
-    require_free_slot,
     require_issuer,
     require_issuer_format,
     require_same_location,
@@ -68,7 +68,7 @@ async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
         name = validate_issuer_name(tx, request.get("issuer_name", "").strip())
         existing = find_issuer_with_key(tx, stored)
         if existing is None:
-            require_free_slot(tx)
+            check_issuer_limit(tx)
             stored = msgspec.structs.replace(stored, name=name)
             is_default = request.get("set_default") or next(iterate_issuers(tx), None) is None
             (put_default_issuer if is_default else put_issuer)(tx, stored)

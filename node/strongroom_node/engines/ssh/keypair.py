@@ -24,7 +24,7 @@ CURVES: Final[dict[int, ec.EllipticCurve]] = {256: ec.SECP256R1(), 384: ec.SECP3
 CURVE_NAMES: Final = frozenset(curve.name for curve in CURVES.values())
 _PARSE_ERRORS: Final = (ValueError, TypeError, UnsupportedAlgorithm)
 
-_NAMES: Final = {
+_KEY_TYPES_BY_NAME: Final = {
     "rsa": ("rsa", 0),
     "ssh-rsa": ("rsa", 0),
     "ec": ("ec", 0),
@@ -51,27 +51,27 @@ class SSHKeySpec:
 
 def parse_key_spec(name: str, bits: int, rsa_bits: int) -> SSHKeySpec:
     """Validate a requested key type and size. `rsa_bits` is the default size for RSA. Raises BadRequest."""
-    if name not in _NAMES:
+    if name not in _KEY_TYPES_BY_NAME:
         raise BadRequest(f"unknown ssh key pair algorithm: {name[:32]}")
-    kind, named_bits = _NAMES[name]
-    if kind == "ed25519":
-        return SSHKeySpec(kind, 0)
-    key_bits = bits or named_bits or (rsa_bits if kind == "rsa" else 256)
-    allowed = RSA_BITS if kind == "rsa" else ((named_bits,) if named_bits else tuple(CURVES))
+    key_type, curve_bits = _KEY_TYPES_BY_NAME[name]
+    if key_type == "ed25519":
+        return SSHKeySpec(key_type, 0)
+    key_bits = bits or curve_bits or (rsa_bits if key_type == "rsa" else 256)
+    allowed = RSA_BITS if key_type == "rsa" else ((curve_bits,) if curve_bits else tuple(CURVES))
     if key_bits not in allowed:
         raise BadRequest(f"a key of type {name} must have {' or '.join(map(str, allowed))} bits, not {key_bits}")
-    return SSHKeySpec(kind, key_bits)
+    return SSHKeySpec(key_type, key_bits)
 
 
 def parse_public_key(text: str) -> PublicKey:
     """Parse a public key in OpenSSH format. Raise BadRequest for anything else, including a certificate."""
-    kind = text.partition(" ")[0]
+    key_type = text.partition(" ")[0]
     try:
-        if len(text) > KEY_TEXT_BYTES_MAX or kind not in _NAMES:
+        if len(text) > KEY_TEXT_BYTES_MAX or key_type not in _KEY_TYPES_BY_NAME:
             raise ValueError
         return cast("PublicKey", serialization.load_ssh_public_key(text.encode()))
     except _PARSE_ERRORS:
-        supported = ", ".join(name for name in _NAMES if "-" in name)
+        supported = ", ".join(name for name in _KEY_TYPES_BY_NAME if "-" in name)
         raise BadRequest(f"not a supported public key; the supported types are {supported}") from None
 
 
@@ -117,16 +117,16 @@ def check_key_length(key: PublicKey, allowed: Mapping[str, tuple[int, ...]]) -> 
 
     A named curve and Ed25519 have a fixed size, so any configured number matches. Ed25519 counts as 0 bits.
     """
-    kind, bits = "ed25519", 0
+    key_type, bits = "ed25519", 0
     if not isinstance(key, ed25519.Ed25519PublicKey):
-        kind, bits = "rsa" if isinstance(key, rsa.RSAPublicKey) else "ec", key.key_size
+        key_type, bits = "rsa" if isinstance(key, rsa.RSAPublicKey) else "ec", key.key_size
     sizes: set[int] = set()
     for name, numbers in allowed.items():
-        if _NAMES.get(name) == (kind, bits) and numbers:
+        if _KEY_TYPES_BY_NAME.get(name) == (key_type, bits) and numbers:
             sizes.add(bits)
-        elif _NAMES.get(name) == (kind, 0):
+        elif _KEY_TYPES_BY_NAME.get(name) == (key_type, 0):
             sizes.update(numbers)
     if allowed and not sizes:
-        raise BadRequest(f"public_key failed to meet the key requirements: key of type {kind} is not allowed")
+        raise BadRequest(f"public_key failed to meet the key requirements: key of type {key_type} is not allowed")
     if allowed and bits not in sizes:
         raise BadRequest(f"public_key failed to meet the key requirements: key is of an invalid size: {bits}")

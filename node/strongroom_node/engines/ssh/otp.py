@@ -85,11 +85,11 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
     if not _is_host_allowed(role, address, name in _get_zero_address_roles(engine)):
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = generate_uuid7(engine.system.now())
-    record = build_otp_path(password)
-    intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": record}))
+    otp_path = build_otp_path(password)
+    intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": otp_path}))
     return await intent.settle(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
-        lambda tx: put_otp(tx, record, OTPRecord(username=username, ip=address, role_name=name)),
+        lambda tx: put_otp(tx, otp_path, OTPRecord(username=username, ip=address, role_name=name)),
     )
 
 
@@ -121,12 +121,12 @@ async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Respons
         return Response(data={"message": _ECHO[1]})
     if len(password) > _CHARACTERS_MAX:
         raise BadRequest("OTP not found")
-    record = build_otp_path(password)
+    otp_path = build_otp_path(password)
     with engine.view.transaction() as tx:
-        packed = tx.get(record)
+        packed = tx.get(otp_path)
         if packed is None:
             raise BadRequest("OTP not found")
-        tx.delete(record)
+        tx.delete(otp_path)
     await tx.commit()
     return Response(data=msgspec.structs.asdict(_decode(packed)))
 

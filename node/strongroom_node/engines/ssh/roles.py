@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.ssh.certificate import SIGNERS
+from strongroom_node.engines.ssh.certificate import SIGNATURE_ALGORITHMS
 from strongroom_node.engines.ssh.engine import (
     ROLES,
     OTPRole,
@@ -29,19 +29,19 @@ _INT: Final = Int()
 
 def _build_role(_before: Role | None, request: Request) -> Role:
     """Build a role from the request; it fully replaces any existing one. Raises BadRequest."""
-    kind = request.get("key_type", "").lower()
-    if not kind:
+    key_type = request.get("key_type", "").lower()
+    if not key_type:
         raise BadRequest("missing key type")
-    if kind == "dynamic":
+    if key_type == "dynamic":
         raise BadRequest("dynamic key type roles are no longer supported")
-    if kind not in {"ca", "otp"}:
+    if key_type not in {"ca", "otp"}:
         raise BadRequest("invalid key type")
-    return _build_signing_role(request) if kind == "ca" else _build_otp_role(request)
+    return _build_signing_role(request) if key_type == "ca" else _build_otp_role(request)
 
 
-def _collect_fields(request: Request, kind: type[Role]) -> dict[str, Any]:
+def _collect_fields(request: Request, role_class: type[Role]) -> dict[str, Any]:
     """Return the request's fields that apply to a role type."""
-    return {name: request.get(name) for name in kind.__struct_fields__ if request.get(name) is not None}
+    return {name: request.get(name) for name in role_class.__struct_fields__ if request.get(name) is not None}
 
 
 def _build_signing_role(request: Request) -> SigningRole:
@@ -60,7 +60,7 @@ def validate_signing_role(role: SigningRole) -> SigningRole:
         raise BadRequest("Either 'allow_user_certificates' or 'allow_host_certificates' must be set to 'true'")
     if role.ttl > role.max_ttl > 0:
         raise BadRequest('"ttl" value must be less than "max_ttl" when both are specified')
-    if role.algorithm_signer not in SIGNERS:
+    if role.algorithm_signer not in SIGNATURE_ALGORITHMS:
         raise BadRequest(f"unknown algorithm signer {role.algorithm_signer[:32]!r}")
     return role
 
@@ -168,7 +168,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "ttl": Duration("Default TTL of certificates.", common=True),
     "max_ttl": Duration("Maximum TTL of certificates."),
     "not_before_duration": Duration("How far certificates are backdated, to allow for clock skew.", default=30),
-    "algorithm_signer": Text("Signature algorithm of an RSA CA.", default="default", choices=SIGNERS),
+    "algorithm_signer": Text("Signature algorithm of an RSA CA.", default="default", choices=SIGNATURE_ALGORITHMS),
 }
 
 _LIST_PATH, _ROLE_PATH = ROLES.paths(

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.ca import require_ca
 from strongroom_node.engines.ssh.certificate import (
-    TYPES,
+    CERTIFICATE_TYPES,
     SSHCertificateTemplate,
     sign_certificate,
     sign_certificate_externally,
@@ -78,7 +78,7 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
     _check_request_size(request)
     now, serial = int(engine.system.now()), int.from_bytes(random_bytes(8), "big")
     response = Response()
-    contents = SSHCertificateTemplate(
+    template = SSHCertificateTemplate(
         type=_select_cert_type(request, role),
         public=public,
         serial=serial,
@@ -89,18 +89,18 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
         critical_options=_select_critical_options(request, role),
         extensions=_select_extensions(engine, request, role, response),
     )
-    _check_certificate_size(contents)
-    signed_key = await _sign_with_issuer(engine, issuer, contents, role.algorithm_signer)
+    _check_certificate_size(template)
+    signed_key = await _sign_with_issuer(engine, issuer, template, role.algorithm_signer)
     response.data = {"serial_number": f"{serial:x}", "signed_key": signed_key, "issuer_id": issuer.id}
     return response
 
 
-async def _sign_with_issuer(engine: SSHEngine, issuer: Issuer, contents: SSHCertificateTemplate, signer: str) -> str:
+async def _sign_with_issuer(engine: SSHEngine, issuer: Issuer, template: SSHCertificateTemplate, algorithm: str) -> str:
     """Sign a certificate. Nothing else uses an issuer's private key."""
     if reference := issuer.stored.external_key_ref:
         sign = partial(engine.system.external_keys.sign, reference, issuer.public)
-        return await sign_certificate_externally(contents, issuer.public, signer, sign)
-    job = partial(sign_certificate, contents, issuer.private, signer)
+        return await sign_certificate_externally(template, issuer.public, algorithm, sign)
+    job = partial(sign_certificate, template, issuer.private, algorithm)
     return await engine.system.run_blocking(job) if isinstance(issuer.private, rsa.RSAPrivateKey) else job()
 
 
@@ -112,16 +112,16 @@ def _check_request_size(request: Request) -> None:
         raise BadRequest(_TOO_LONG)
 
 
-def _check_certificate_size(contents: SSHCertificateTemplate) -> None:
-    options = (*contents.critical_options.items(), *contents.extensions.items())
-    texts = (contents.key_id, *contents.principals, *(text for option in options for text in option))
+def _check_certificate_size(template: SSHCertificateTemplate) -> None:
+    options = (*template.critical_options.items(), *template.extensions.items())
+    texts = (template.key_id, *template.principals, *(text for option in options for text in option))
     if sum(len(text.encode()) for text in texts) > TEXT_BYTES_MAX:
         raise BadRequest(_TOO_LONG)
 
 
 def _select_cert_type(request: Request, role: SigningRole) -> str:
     requested = str(request.get("cert_type"))
-    if requested not in TYPES:
+    if requested not in CERTIFICATE_TYPES:
         raise BadRequest("cert_type must be either 'user' or 'host'")
     if not (role.allow_user_certificates if requested == "user" else role.allow_host_certificates):
         raise BadRequest(f"cert_type '{requested}' is not allowed by role")
@@ -148,11 +148,11 @@ def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str
 
 
 def _select_ttl(engine: SSHEngine, request: Request, role: SigningRole) -> int:
-    longest = int(role.max_ttl or engine.system.max_lease_ttl())
+    max_ttl = int(role.max_ttl or engine.system.max_lease_ttl())
     requested = int(request.get("ttl", 0))
-    if requested > longest:
-        raise BadRequest(f"ttl is larger than maximum allowed {longest}")
-    return requested or min(int(role.ttl or engine.system.default_lease_ttl()), longest)
+    if requested > max_ttl:
+        raise BadRequest(f"ttl is larger than maximum allowed {max_ttl}")
+    return requested or min(int(role.ttl or engine.system.default_lease_ttl()), max_ttl)
 
 
 # --- principals, critical options and extensions
@@ -185,18 +185,18 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
         names = frozenset(filter(None, (engine.expand_template(request, text) for text in names)))
     if not names:
         raise BadRequest("role is not configured to allow any principals")
-    longest = max(map(len, names)) if is_host else 0
+    max_domain_length = max(map(len, names)) if is_host else 0
     for name in requested:
-        if not (_is_host_allowed(name, names, longest, role) if is_host else name in names):
+        if not (_is_host_allowed(name, names, max_domain_length, role) if is_host else name in names):
             raise BadRequest(f"{name} is not a valid value for valid_principals")
     return requested
 
 
-def _is_host_allowed(name: str, domains: frozenset[str], longest: int, role: SigningRole) -> bool:
-    """Return whether the role allows the host. Suffixes longer than `longest`, its longest domain, are skipped."""
+def _is_host_allowed(name: str, domains: frozenset[str], max_domain_length: int, role: SigningRole) -> bool:
+    """Return whether the role allows the host. Suffixes longer than `max_domain_length` are skipped."""
     if role.allow_bare_domains and name in domains:
         return True
-    dots = _DOT.finditer(name, max(0, len(name) - longest - 1))
+    dots = _DOT.finditer(name, max(0, len(name) - max_domain_length - 1))
     return role.allow_subdomains and any(name[dot.end() :] in domains for dot in dots)
 
 
@@ -236,7 +236,7 @@ def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, r
 
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role.", of="roles"),
-    "cert_type": Text("Certificate type: `user` or `host`.", default="user", choices=tuple(TYPES)),
+    "cert_type": Text("Certificate type: `user` or `host`.", default="user", choices=tuple(CERTIFICATE_TYPES)),
     "valid_principals": Text("Usernames or host names that the certificate is valid for, comma-separated."),
     "ttl": Duration("TTL of the certificate. Default: the role's."),
     "key_id": Text("Key ID, if the role allows setting it."),

@@ -87,14 +87,14 @@ def _import_key(request: Request) -> StoredTOTPKey:
             totp=_build_totp(request, decode_secret(request.get("key", ""))), issuer=issuer, account=account
         )
     try:
-        parts = urlsplit(url)
-        query_parameters = dict(reversed(parse_qsl(parts.query)))
+        url_parts = urlsplit(url)
+        query_parameters = dict(reversed(parse_qsl(url_parts.query)))
     except ValueError:
         raise BadRequest("an error occurred while parsing url string") from None
-    if (parts.scheme, parts.netloc.lower()) != ("otpauth", "totp"):
+    if (url_parts.scheme, url_parts.netloc.lower()) != ("otpauth", "totp"):
         raise BadRequest("the url must begin with otpauth://totp/")
-    before, colon, after = unquote(parts.path).removeprefix("/").partition(":")
-    issuer, account = (before, after) if colon else (issuer, before)
+    label_prefix, colon, label_suffix = unquote(url_parts.path).removeprefix("/").partition(":")
+    issuer, account = (label_prefix, label_suffix) if colon else (issuer, label_prefix)
     totp = _build_totp(
         request,
         decode_secret(query_parameters.get("secret", "")),

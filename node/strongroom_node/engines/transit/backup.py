@@ -24,8 +24,8 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_RESTORED: Final = "failed to restore the key: "
-_MISREAD_WARNINGS: Final = {
+_RESTORE_ERROR_PREFIX: Final = "failed to restore the key: "
+_INCOMPATIBILITY_WARNINGS: Final = {
     "hmac": "OpenBao would restore this backup as an xchacha20-poly1305 key; read it with for_openbao=true instead",
     "xchacha20-poly1305": "Vault lacks xchacha20-poly1305, and would restore this backup as an hmac key",
     **dict.fromkeys(
@@ -50,13 +50,18 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
             raise BadRequestAs500("plaintext backup is disallowed on the policy")
         key = msgspec.structs.replace(before, backed_up=BackupStamp(engine.now(), before.latest_version))
         KEYS.put(tx, name, before, key)
-        stored = [load_version_record(tx, key, number) for number in range(key.first_version, key.latest_version + 1)]
+        version_records = [
+            load_version_record(tx, key, version_number)
+            for version_number in range(key.first_version, key.latest_version + 1)
+        ]
     await tx.commit()
     for_openbao = request.get("for_openbao", False)
-    text = await engine.system.run_blocking(partial(gojson.encode_backup, for_openbao=for_openbao), name, key, stored)
+    text = await engine.system.run_blocking(
+        partial(gojson.encode_backup, for_openbao=for_openbao), name, key, version_records
+    )
     response = Response(data={"backup": encode_base64(text)})
-    if not for_openbao and key.type in _MISREAD_WARNINGS:
-        response.warn(_MISREAD_WARNINGS[key.type])
+    if not for_openbao and key.type in _INCOMPATIBILITY_WARNINGS:
+        response.warn(_INCOMPATIBILITY_WARNINGS[key.type])
     return response
 
 
@@ -64,12 +69,14 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     """Restore a key from a backup. An existing key is replaced only with `force`."""
     if not (text := request.get("backup", "")):
         raise BadRequest("'backup' must be supplied")
-    name, key, stored = await engine.system.run_blocking(
+    name, key, version_records = await engine.system.run_blocking(
         gojson.decode_backup, decode_base64_field(text, "'backup' is not valid: ")
     )
     if "name" in request.fields:
         name = request.fields["name"]
-    await store_restored_key(engine, name, key, stored, force=request.get("force", False), exists_error=BadRequestAs500)
+    await store_restored_key(
+        engine, name, key, version_records, force=request.get("force", False), exists_error=BadRequestAs500
+    )
     return None
 
 
@@ -77,14 +84,14 @@ async def store_restored_key(
     engine: TransitEngine,
     name: str,
     key: TransitKey,
-    stored: list[VersionRecord],
+    version_records: list[VersionRecord],
     *,
     force: bool,
     exists_error: type[BadRequest] = BadRequest,
 ) -> None:
     """Store a decoded backup. Raises BadRequest for an invalid name, and `exists_error` unless `force` is set."""
     if not is_name(name):
-        raise BadRequest(f"{_RESTORED}it has no valid key name")
+        raise BadRequest(f"{_RESTORE_ERROR_PREFIX}it has no valid key name")
     engine.check_type_is_readable(key.kind)
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
@@ -95,8 +102,8 @@ async def store_restored_key(
                 raise exists_error(f'key "{name}" already exists')
             KEYS.put(tx, name, before, None)
         KEYS.put(tx, name, None, restored_key)
-        for number, version in enumerate(stored, restored_key.first_version):
-            put_version(tx, restored_key, number, version)
+        for version_number, version in enumerate(version_records, restored_key.first_version):
+            put_version(tx, restored_key, version_number, version)
     await tx.commit()
 
 

@@ -28,9 +28,9 @@ YIELD_INTERVAL_SECONDS: Final = 0.001
 """How long a batch runs on the event loop before it yields to other requests."""
 
 _FAILURE_STATUS: Final = 400
-_STATUSES: Final = range(200, 500)
+_ALLOWED_STATUSES: Final = range(200, 500)
 """Statuses that a caller may choose. A 5xx would wrongly report a server failure, and clients would retry."""
-_BODILESS: Final = frozenset({204, 205, 304})
+_BODILESS_STATUSES: Final = frozenset({204, 205, 304})
 
 
 class BatchItem(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -66,14 +66,14 @@ def is_batch(request: Request) -> bool:
     return "batch_input" in request.fields
 
 
-def parse_items(request: Request, kind: type[T]) -> list[T]:
-    """Parse the items of a batch as `kind`. Raises BadRequest."""
+def parse_items(request: Request, item_type: type[T]) -> list[T]:
+    """Parse the items of a batch as `item_type`. Raises BadRequest."""
     raw_items = request.fields["batch_input"]
     if not isinstance(raw_items, list):
         raise BadRequest("failed to parse batch input: source data must be an array or slice")
     if not raw_items:
         raise BadRequest("missing batch input to process")
-    list_type = list[kind]  # type: ignore[valid-type]  # a type made of an argument
+    list_type = list[item_type]  # type: ignore[valid-type]  # a type made of an argument
     try:
         return msgspec.convert(raw_items, list_type)
     except msgspec.ValidationError:
@@ -230,7 +230,7 @@ def build_batch_response_with_status(request: Request, results: list[Result], fa
     response.status = _FAILURE_STATUS
     status_override = request.fields.get("partial_failure_response_code")
     if status_override is not None and failed < len(results):
-        if status_override in _STATUSES and status_override not in _BODILESS:
+        if status_override in _ALLOWED_STATUSES and status_override not in _BODILESS_STATUSES:
             response.status = status_override
         else:
             response.warn("invalid HTTP response code override from partial_failure_response_code, reverting to 400")

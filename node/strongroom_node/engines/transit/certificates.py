@@ -46,29 +46,29 @@ def _get_signing_key(engine: TransitEngine, request: Request) -> TransitKey:
 
 
 def _select_version(key: TransitKey, request: Request) -> int:
-    number = int(request.get("version", key.latest_version))
-    if not record.may_decrypt_or_verify(key, number):
+    version_number = int(request.get("version", key.latest_version))
+    if not record.may_decrypt_or_verify(key, version_number):
         raise BadRequest(_NO_VERSION)
-    return number
+    return version_number
 
 
-def _select_hash(kind: KeyType) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
+def _select_hash(key_type: KeyType) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
     """Return the hash for signing a CSR with this key type, or None for a type that has its own."""
-    if kind.family in {KeyFamily.ED25519, KeyFamily.MLDSA}:
+    if key_type.family in {KeyFamily.ED25519, KeyFamily.MLDSA}:
         return None
-    bits = 0 if kind.curve is None else kind.curve.key_size
+    bits = 0 if key_type.curve is None else key_type.curve.key_size
     if bits > 384:
         return hashes.SHA512()
     return hashes.SHA384() if bits > 256 else hashes.SHA256()
 
 
-def _build_csr(private: PrivateKey, kind: KeyType, template: x509.CertificateSigningRequest | None) -> str:
+def _build_csr(private: PrivateKey, key_type: KeyType, template: x509.CertificateSigningRequest | None) -> str:
     """Build and sign a CSR in PEM. Raise ValueError if the template's content cannot be copied."""
     builder = x509.CertificateSigningRequestBuilder(
         subject_name=x509.Name([]) if template is None else template.subject,
         extensions=[] if template is None else list(template.extensions),
     )
-    return builder.sign(private, _select_hash(kind)).public_bytes(serialization.Encoding.PEM).decode()
+    return builder.sign(private, _select_hash(key_type)).public_bytes(serialization.Encoding.PEM).decode()
 
 
 def _parse_template(text: str) -> x509.CertificateSigningRequest | None:
@@ -140,10 +140,10 @@ async def set_certificate(engine: TransitEngine, request: Request) -> Response |
         key = KEYS.get(tx, name)
         if key is None:
             raise BadRequest(f"key with provided name '{name}' not found")
-        number = _select_version(key, request)
-        stored = load_version_record(tx, key, number)
+        version_number = _select_version(key, request)
+        stored = load_version_record(tx, key, version_number)
         chain_der = validate_chain(chain, stored)
-        put_version(tx, key, number, msgspec.structs.replace(stored, chain=chain_der))
+        put_version(tx, key, version_number, msgspec.structs.replace(stored, chain=chain_der))
     await tx.commit()
     return Response(data={"name": name, "type": key.type, "certificate_chain": format_chain(chain_der)})
 

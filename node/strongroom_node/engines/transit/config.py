@@ -36,8 +36,8 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
     }
     if "auto_rotate_period" in request.fields:
         changes["auto_rotate"] = record.validate_rotation_period(request.fields["auto_rotate_period"])
-    is_forced = changes.get("min_decryption") == 0
-    if is_forced:
+    is_minimum_raised = changes.get("min_decryption") == 0
+    if is_minimum_raised:
         changes["min_decryption"] = 1
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
@@ -48,7 +48,7 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
             KEYS.put(tx, name, before, after)
     await tx.commit()
     response = Response(data=describe_key(engine, name, after))
-    if is_forced:
+    if is_minimum_raised:
         response.warn(_MIN_VERSION_WARNING)
     return response
 
@@ -74,12 +74,12 @@ async def trim(engine: TransitEngine, request: Request) -> Response | None:
     name = validate_name(request.fields["name"])
     if "min_available_version" not in request.fields:
         raise BadRequest("missing min_available_version")
-    number = int(request.fields["min_available_version"])
+    version_number = int(request.fields["min_available_version"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None:
             raise BadRequest("invalid key name")
-        after, trimmed_versions = record.trim_versions(before, number)
+        after, trimmed_versions = record.trim_versions(before, version_number)
         if after != before:
             KEYS.put(tx, name, before, after)
             delete_versions(tx, before, trimmed_versions)

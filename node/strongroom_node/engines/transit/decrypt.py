@@ -25,9 +25,9 @@ from strongroom_node.engines.transit.batch import (
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import (
-    ASSOCIATED_INVALID,
+    ASSOCIATED_DATA_INVALID,
     ITEM_FIELDS,
-    NOT_FOUND,
+    KEY_NOT_FOUND,
     PADDING_FIELD,
     EncryptionTarget,
     ExternalEncryptor,
@@ -43,8 +43,8 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-TOO_OLD: Final = "ciphertext or signature version is disallowed by policy (too old)"
-_MISSING: Final = "missing ciphertext to decrypt"
+VERSION_TOO_OLD: Final = "ciphertext or signature version is disallowed by policy (too old)"
+_MISSING_CIPHERTEXT: Final = "missing ciphertext to decrypt"
 
 
 class DecryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
@@ -92,11 +92,11 @@ class ExternalDecryptor:
 
     async def _decrypt(self, item: DecryptItem, padding: str | None) -> tuple[bytes, bytes]:
         if not item.ciphertext:
-            raise BadRequest(_MISSING)
-        number, body = split_versioned(item.ciphertext, "ciphertext")
-        _check_decryption_version(self._key, number)
-        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID)
-        version = self._encryptor.open_version(number)
+            raise BadRequest(_MISSING_CIPHERTEXT)
+        version_number, body = split_versioned(item.ciphertext, "ciphertext")
+        _check_decryption_version(self._key, version_number)
+        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID)
+        version = self._encryptor.open_version(version_number)
         return await version.decrypt(_decode_ciphertext(body), associated_data, padding), associated_data
 
 
@@ -107,34 +107,36 @@ def _decode_ciphertext(body: str) -> bytes:
         raise BadRequest("invalid ciphertext: could not decode base64") from None
 
 
-def _check_decryption_version(key: TransitKey, number: int) -> None:
-    if number > key.latest_version:
+def _check_decryption_version(key: TransitKey, version_number: int) -> None:
+    if version_number > key.latest_version:
         raise BadRequest("invalid ciphertext: version is too new")
-    if not record.may_decrypt_or_verify(key, number):
-        raise BadRequest(TOO_OLD)
+    if not record.may_decrypt_or_verify(key, version_number):
+        raise BadRequest(VERSION_TOO_OLD)
 
 
-def _get_decryption_version(engine: TransitEngine, key: TransitKey, number: int) -> KeyVersion:
+def _get_decryption_version(engine: TransitEngine, key: TransitKey, version_number: int) -> KeyVersion:
     """Return a key version if it is allowed to decrypt. Raises BadRequest."""
-    _check_decryption_version(key, number)
-    return engine.get_version(key, number)
+    _check_decryption_version(key, version_number)
+    return engine.get_version(key, version_number)
 
 
 def _parse_ciphertext_and_find_version(
-    find: Callable[[int], KeyVersion], key: TransitKey, item: DecryptItem
+    get_version: Callable[[int], KeyVersion], key: TransitKey, item: DecryptItem
 ) -> DecryptionSource:
-    """Parse a ciphertext and look up its key version with `find`. Raises BadRequest."""
+    """Parse a ciphertext and look up its key version with `get_version`. Raises BadRequest."""
     if not item.ciphertext:
-        raise BadRequest(_MISSING)
+        raise BadRequest(_MISSING_CIPHERTEXT)
     if not key.kind.encrypts:
         raise BadRequest(f"message decryption not supported for key type {key.type}")
-    number, body = split_versioned(item.ciphertext, "ciphertext")
-    return DecryptionSource(key, find(number), body)
+    version_number, body = split_versioned(item.ciphertext, "ciphertext")
+    return DecryptionSource(key, get_version(version_number), body)
 
 
 def _decrypt_item(item: DecryptItem, source: DecryptionSource) -> Result:
     context = decode_base64_field(item.context) if item.context else b""
-    associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
+    associated_data = (
+        decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID) if item.associated_data else b""
+    )
     return {"plaintext": encode_json_base64(source.decrypt(context, associated_data, item.padding_scheme))}
 
 
@@ -161,8 +163,8 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
         return await _decrypt_batch(engine, request)
     item = _parse_single_item(request)
     if not item.ciphertext:
-        raise BadRequest(_MISSING)
-    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+        raise BadRequest(_MISSING_CIPHERTEXT)
+    key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
     if key.kind.is_external:
         return Response(data=await ExternalDecryptor(engine, key).decrypt_item(item))
     job = partial(
@@ -176,7 +178,7 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
     items = inherit_fields(request, parse_items(request, DecryptItem), "padding_scheme")
     reject_partial_contexts([item.context for item in items])
-    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
     if key.kind.is_external:
         outcome = await run_external_batch(items, ExternalDecryptor(engine, key).decrypt_item, _build_decrypt_error)
         return build_batch_response_with_status(request, *outcome)
@@ -197,7 +199,7 @@ def _rewrap_item(item: DecryptItem, source_and_target: tuple[DecryptionSource, E
     source, target = source_and_target
     context, associated_data = (
         decode_base64_field(item.context),
-        decode_base64_field(item.associated_data, ASSOCIATED_INVALID),
+        decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID),
     )
     plaintext = source.decrypt(context, associated_data, item.decrypt_padding_scheme)
     return target.encrypt(plaintext, context, associated_data, item.encrypt_padding_scheme)
@@ -208,19 +210,19 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     items = parse_items(request, DecryptItem) if is_batch(request) else [_parse_single_item(request)]
     items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
     if not is_batch(request) and not items[0].ciphertext:
-        raise BadRequest(_MISSING)
+        raise BadRequest(_MISSING_CIPHERTEXT)
     reject_partial_contexts([item.context for item in items])
-    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
     if key.kind.is_external:
         rewrap_item = ExternalDecryptor(engine, key).rewrap_item
         if not is_batch(request):
             return Response(data=await rewrap_item(items[0]))
         return build_batch_response((await run_external_batch(items, rewrap_item, build_error_result))[0])
     is_slow = key.kind.is_rsa
-    find = cache(partial(_get_decryption_version, engine, key))
+    get_version = cache(partial(_get_decryption_version, engine, key))
 
     def prepare(item: DecryptItem) -> tuple[DecryptionSource, EncryptionTarget]:
-        return _parse_ciphertext_and_find_version(find, key, item), resolve_encryption_version(
+        return _parse_ciphertext_and_find_version(get_version, key, item), resolve_encryption_version(
             engine, key, item.key_version
         )
 

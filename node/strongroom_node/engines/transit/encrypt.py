@@ -38,9 +38,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
 
-NOT_FOUND: Final = "encryption key not found"
+KEY_NOT_FOUND: Final = "encryption key not found"
 _DATA_KEY_BITS: Final = frozenset({128, 256, 512})
-ASSOCIATED_INVALID: Final = "unable to get associated_data: "
+ASSOCIATED_DATA_INVALID: Final = "unable to get associated_data: "
 
 
 class EncryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
@@ -70,11 +70,13 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
 
 
 def resolve_encryption_version(
-    engine: TransitEngine, key: TransitKey, requested: int, random: Random = random_bytes
+    engine: TransitEngine, key: TransitKey, requested_version: int, random: Random = random_bytes
 ) -> EncryptionTarget:
     """Resolve the requested encryption version; 0 means the latest. Raises BadRequest."""
-    number = record.select_encryption_version(key, requested)
-    return EncryptionTarget(key, engine.get_version(key, number), number, build_json_prefix(number), random)
+    version_number = record.select_encryption_version(key, requested_version)
+    return EncryptionTarget(
+        key, engine.get_version(key, version_number), version_number, build_json_prefix(version_number), random
+    )
 
 
 def encrypt_item(item: EncryptItem, target: EncryptionTarget) -> Result:
@@ -82,7 +84,7 @@ def encrypt_item(item: EncryptItem, target: EncryptionTarget) -> Result:
     return target.encrypt(
         decode_base64_field(item.plaintext),
         decode_base64_field(item.context) if item.context else b"",
-        decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b"",
+        decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID) if item.associated_data else b"",
         item.padding_scheme,
     )
 
@@ -94,15 +96,20 @@ class ExternalEncryptor:
         self._key = record.require_not_soft_deleted(key)
         self.open_version = cache(partial(engine.open_external_version, key))
 
-    async def encrypt(self, requested: int, plaintext: bytes, associated_data: bytes, padding: str | None) -> Result:
+    async def encrypt(
+        self, requested_version: int, plaintext: bytes, associated_data: bytes, padding: str | None
+    ) -> Result:
         """Encrypt with the requested version; 0 means the latest."""
-        number = record.select_encryption_version(self._key, requested)
-        blob = await self.open_version(number).encrypt(plaintext, associated_data, padding)
-        return {"ciphertext": encode_json_string(build_json_prefix(number), blob), "key_version": number}
+        version_number = record.select_encryption_version(self._key, requested_version)
+        blob = await self.open_version(version_number).encrypt(plaintext, associated_data, padding)
+        return {
+            "ciphertext": encode_json_string(build_json_prefix(version_number), blob),
+            "key_version": version_number,
+        }
 
     async def encrypt_item(self, item: EncryptItem) -> Result:
         """Encrypt one item and return its result."""
-        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_INVALID)
+        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID)
         return await self.encrypt(
             item.key_version, decode_base64_field(item.plaintext), associated_data, item.padding_scheme
         )
@@ -143,9 +150,17 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
         return build_batch_response_with_status(request, *outcome)
     # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
     random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
-    find = cache(partial(resolve_encryption_version, engine, record.require_not_soft_deleted(key), random=random))
+    resolve_target = cache(
+        partial(resolve_encryption_version, engine, record.require_not_soft_deleted(key), random=random)
+    )
     results, failed = await run_batch(
-        engine, request, items, lambda item: find(item.key_version), encrypt_item, build_error_result, is_slow=False
+        engine,
+        request,
+        items,
+        lambda item: resolve_target(item.key_version),
+        encrypt_item,
+        build_error_result,
+        is_slow=False,
     )
     return build_batch_response_with_status(request, results, failed)
 
@@ -153,22 +168,22 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
 async def _create_missing_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:
     """Create the missing key. Raise BadRequest if upsert is not allowed, or NotActive on a standby."""
     if engine.get_config().disable_upsert:
-        raise BadRequest(NOT_FOUND)
-    kind = _parse_upsert_type(request.get("type", KEY_TYPE_DEFAULT))
+        raise BadRequest(KEY_NOT_FOUND)
+    key_type = _parse_upsert_type(request.get("type", KEY_TYPE_DEFAULT))
     convergent = bool(request.get("convergent_encryption", False))
     if convergent and not has_context:
         raise BadRequest("convergent encryption requires derivation to be enabled, so context is required")
-    settings = KeySettings(kind, derived=has_context, convergent=convergent)
+    settings = KeySettings(key_type, derived=has_context, convergent=convergent)
     return await get_or_create_key(engine, validate_name(request.fields["name"]), settings)
 
 
 def _parse_upsert_type(name: str) -> KeyType:
-    kind = KEY_TYPES.get(name)
-    if kind is None:
+    key_type = KEY_TYPES.get(name)
+    if key_type is None:
         raise BadRequest(f"unknown key type {name[:32]}")
-    if kind.family is not KeyFamily.AEAD:
+    if key_type.family is not KeyFamily.AEAD:
         raise BadRequest(f"key type {name} not supported for this operation")
-    return kind
+    return key_type
 
 
 def key_exists(engine: TransitEngine, request: Request) -> bool:
@@ -178,22 +193,24 @@ def key_exists(engine: TransitEngine, request: Request) -> bool:
 
 async def generate_data_key(engine: TransitEngine, request: Request) -> Response | None:
     """Generate a data key and return it encrypted, and also in plaintext if the URL requests that."""
-    form = request.fields["plaintext"]
-    if form not in {"plaintext", "wrapped"}:
+    output_type = request.fields["plaintext"]
+    if output_type not in {"plaintext", "wrapped"}:
         raise BadRequest("Invalid path, must be 'plaintext' or 'wrapped'")
     context = decode_base64_field(request.get("context"), "failed to decode context: ")
-    associated_data = decode_base64_field(request.get("associated_data"), ASSOCIATED_INVALID)
+    associated_data = decode_base64_field(request.get("associated_data"), ASSOCIATED_DATA_INVALID)
     bits = int(request.get("bits", 256))
     if bits not in _DATA_KEY_BITS:
         raise BadRequest("invalid bit length")
-    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
-    requested, padding = int(request.get("key_version", 0)), request.fields.get("padding_scheme")
+    key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
+    requested_version, padding = int(request.get("key_version", 0)), request.fields.get("padding_scheme")
     data_key = random_bytes(bits // 8)
     if key.kind.is_external:
-        data = await ExternalEncryptor(engine, key).encrypt(requested, data_key, associated_data, padding)
+        data = await ExternalEncryptor(engine, key).encrypt(requested_version, data_key, associated_data, padding)
     else:
-        data = resolve_encryption_version(engine, key, requested).encrypt(data_key, context, associated_data, padding)
-    if form == "plaintext":
+        data = resolve_encryption_version(engine, key, requested_version).encrypt(
+            data_key, context, associated_data, padding
+        )
+    if output_type == "plaintext":
         data["plaintext"] = encode_base64(data_key)
     return Response(data=data)
 
@@ -204,7 +221,7 @@ ITEM_FIELDS: Final[dict[str, Field]] = {
     "nonce": Ignored("Only Vault 0.6.1's convergent keys take a nonce; here it is part of the ciphertext."),
 }
 PADDING_FIELD: Final = Text("Padding of an RSA key: oaep or pkcs1v15.", default="oaep", choices=PADDING_SCHEMES)
-_ASSOCIATED_FIELD: Final = Text(
+_ASSOCIATED_DATA_FIELD: Final = Text(
     "Associated data that is authenticated but not encrypted, in base64.", max_length=BULK_LENGTH_MAX
 )
 
@@ -219,7 +236,7 @@ PATHS = (
             "plaintext": Text(
                 "Plaintext to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX, base64=True, common=True
             ),
-            "associated_data": _ASSOCIATED_FIELD,
+            "associated_data": _ASSOCIATED_DATA_FIELD,
             "padding_scheme": PADDING_FIELD,
             "iv": Ignored("AES-CBC keys are not supported, and no other key type takes an IV."),
             "type": Text("Type of the key, if this request creates it.", default=KEY_TYPE_DEFAULT),
@@ -244,7 +261,7 @@ PATHS = (
                 label="Form of the key",
             ),
             "name": Text("Name of the key.", of="keys"),
-            "associated_data": _ASSOCIATED_FIELD,
+            "associated_data": _ASSOCIATED_DATA_FIELD,
             "padding_scheme": PADDING_FIELD,
             "bits": Int("Bits of the data key: 128, 256 or 512.", default=256),
         },

@@ -16,7 +16,7 @@ from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
 
 VERSIONS: Final = "version/"
-DUE: Final = "due/"
+ROTATION_INDEX: Final = "due/"
 """Index of automatic rotations, ordered by time: `due/<microseconds, 16 hexadecimal digits>/<name>`."""
 
 _ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one is recreated under the same name.
@@ -27,9 +27,9 @@ def _sync_key_change(tx: Transaction, name: str, before: TransitKey | None, afte
     old_due, new_due = (0 if key is None else key.compute_next_rotation() for key in (before, after))
     if old_due != new_due:
         if old_due:
-            tx.delete(build_due_path(old_due, name))
+            tx.delete(build_rotation_index_key(old_due, name))
         if new_due:
-            tx.put(build_due_path(new_due, name), b"")
+            tx.put(build_rotation_index_key(new_due, name), b"")
     if before is not None and after is None:
         delete_versions(tx, before, range(before.first_version, before.latest_version + 1))
 
@@ -39,7 +39,7 @@ KEYS: Final = Records("key/", TransitKey, on_change=_sync_key_change)
 
 
 class TransitEngine(Engine):
-    """A transit mount. A key is a record at `key/<name>`, and one for each version at `version/<id>/<number>`."""
+    """A transit mount. A key has a record at `key/<name>`, and one per version at `version/<id>/<number>`."""
 
     def now(self) -> int:
         """Return the current time in microseconds since the epoch."""
@@ -53,46 +53,48 @@ class TransitEngine(Engine):
         """Return a key's record, or None if the key does not exist."""
         return KEYS.get(self.view, name)
 
-    def require_usable_key(self, name: str, missing: str) -> TransitKey:
-        """Return a key. Raise BadRequest if it is soft-deleted, or with the message `missing` if it does not exist."""
+    def require_usable_key(self, name: str, not_found_message: str) -> TransitKey:
+        """Return a key. Raise BadRequest if it is soft-deleted, or with `not_found_message` if it does not exist."""
         key = self.get_key(name)
         if key is None:
-            raise BadRequest(missing)
+            raise BadRequest(not_found_message)
         return record.require_not_soft_deleted(key)
 
-    def get_version(self, key: TransitKey, number: int) -> KeyVersion:
+    def get_version(self, key: TransitKey, version_number: int) -> KeyVersion:
         """Return the cached material of a key version. Raise BadRequest if it has since been trimmed."""
-        version = self.view.get_checked(f"{VERSIONS}{key.id}/{number}", versions.load_version)
+        version = self.view.get_checked(f"{VERSIONS}{key.id}/{version_number}", versions.load_version)
         if version is None:
             raise BadRequest("no such key version")
         return version
 
-    def open_external_version(self, key: TransitKey, number: int) -> ExternalVersion:
+    def open_external_version(self, key: TransitKey, version_number: int) -> ExternalVersion:
         """Return a version of an external key, for one request. Raises BadRequest unless the mount has the grant."""
-        return ExternalVersion(self.system.external_keys, self.get_version(key, number))
+        return ExternalVersion(self.system.external_keys, self.get_version(key, version_number))
 
-    def read_version_record(self, key: TransitKey, number: int) -> VersionRecord:
+    def read_version_record(self, key: TransitKey, version_number: int) -> VersionRecord:
         """Read a version's record without caching it, so that a scan of many versions evicts nothing."""
-        return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{number}"))
+        return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{version_number}"))
 
-    async def generate_material(self, kind: KeyType, key_size: int = 0, external_key_ref: str = "") -> VersionRecord:
+    async def generate_material(
+        self, key_type: KeyType, key_size: int = 0, external_key_ref: str = ""
+    ) -> VersionRecord:
         """Generate key material, off the event loop for RSA, or pin an external key. Raises BadRequest."""
-        self.check_type_is_readable(kind)
-        if kind.is_external:
+        self.check_type_is_readable(key_type)
+        if key_type.is_external:
             if not external_key_ref:
-                raise BadRequest(f"must provide external_key_ref for a key of type {kind.name}")
+                raise BadRequest(f"must provide external_key_ref for a key of type {key_type.name}")
             return await pin_external_key(self.system.external_keys, external_key_ref)
         if external_key_ref:
-            raise BadRequest(f"cannot use external_key_ref on key of type {kind.name}")
-        if kind.family is KeyFamily.RSA:
-            return await self.system.run_long(versions.generate_material, kind, key_size)
-        return versions.generate_material(kind, key_size)
+            raise BadRequest(f"cannot use external_key_ref on key of type {key_type.name}")
+        if key_type.family is KeyFamily.RSA:
+            return await self.system.run_long(versions.generate_material, key_type, key_size)
+        return versions.generate_material(key_type, key_size)
 
-    def check_type_is_readable(self, kind: KeyType) -> None:
+    def check_type_is_readable(self, key_type: KeyType) -> None:
         """Raise BadRequest if an older node of the cluster could not load a key of this type."""
-        if kind.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
+        if key_type.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
             raise BadRequest(
-                f"a key of type {kind.name} needs storage format {MLDSA_FORMAT}, "
+                f"a key of type {key_type.name} needs storage format {MLDSA_FORMAT}, "
                 "which not all nodes of this cluster support yet: upgrade them first"
             )
 
@@ -107,9 +109,9 @@ def generate_key_id() -> str:
     return random_base62(_ID_CHARACTERS)
 
 
-def load_version_record(tx: Transaction, key: TransitKey, number: int) -> VersionRecord:
+def load_version_record(tx: Transaction, key: TransitKey, version_number: int) -> VersionRecord:
     """Read a version's record within a transaction. Raises BadRequest."""
-    return _decode_version(tx.get(f"{VERSIONS}{key.id}/{number}"))
+    return _decode_version(tx.get(f"{VERSIONS}{key.id}/{version_number}"))
 
 
 def _decode_version(packed: bytes | None) -> VersionRecord:
@@ -118,9 +120,9 @@ def _decode_version(packed: bytes | None) -> VersionRecord:
     return versions.decode(packed)
 
 
-def put_version(tx: Transaction, key: TransitKey, number: int, stored: VersionRecord) -> None:
+def put_version(tx: Transaction, key: TransitKey, version_number: int, stored: VersionRecord) -> None:
     """Write the material of one version."""
-    tx.put(f"{VERSIONS}{key.id}/{number}", versions.encode(stored))
+    tx.put(f"{VERSIONS}{key.id}/{version_number}", versions.encode(stored))
 
 
 def put_new_version(
@@ -131,18 +133,18 @@ def put_new_version(
     put_version(tx, after, after.latest_version, stored)
 
 
-def delete_versions(tx: Transaction, key: TransitKey, numbers: range) -> None:
+def delete_versions(tx: Transaction, key: TransitKey, version_numbers: range) -> None:
     """Delete the material of the given versions."""
-    for number in numbers:
-        tx.delete(f"{VERSIONS}{key.id}/{number}")
+    for version_number in version_numbers:
+        tx.delete(f"{VERSIONS}{key.id}/{version_number}")
 
 
-def build_due_path(due_at: int, name: str) -> str:
+def build_rotation_index_key(due_at: int, name: str) -> str:
     """Return the path of a key's entry in the rotation index."""
-    return f"{DUE}{due_at:016x}/{name}"
+    return f"{ROTATION_INDEX}{due_at:016x}/{name}"
 
 
-def parse_due_path(path: str) -> tuple[int, str]:
+def parse_rotation_index_key(path: str) -> tuple[int, str]:
     """Parse a path relative to `due/` into the rotation time and the key name."""
     due_hex, _, name = path.partition("/")
     return int(due_hex, 16), name

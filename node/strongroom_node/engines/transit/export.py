@@ -19,7 +19,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_NUMBER: Final = re.compile(r"v?(-?[0-9]{1,9})")
+_VERSION_PATTERN: Final = re.compile(r"v?(-?[0-9]{1,9})")
 _PRIVATE_TYPES: Final = frozenset({"encryption-key", "signing-key", "hmac-key"})
 _PUBLIC_TYPES: Final = frozenset({"public-key", "certificate-chain"})
 
@@ -30,14 +30,14 @@ def select_versions(key: TransitKey, text: str | None) -> list[int]:
         return list(range(max(key.first_version, key.min_decryption), key.latest_version + 1))
     if text == "latest":
         return [key.latest_version]
-    if (match := _NUMBER.fullmatch(text)) is None:
+    if (match := _VERSION_PATTERN.fullmatch(text)) is None:
         raise BadRequest("invalid key version")
-    number = int(match[1])
-    if number > key.latest_version:
+    version_number = int(match[1])
+    if version_number > key.latest_version:
         raise BadRequest("version does not exist or cannot be found")
-    if not record.may_decrypt_or_verify(key, number):
+    if not record.may_decrypt_or_verify(key, version_number):
         raise BadRequest("version for export is below minimum decryption version")
-    return [number]
+    return [version_number]
 
 
 def _check_type(key: TransitKey, export_type: str) -> None:
@@ -92,10 +92,10 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     if key is None:
         return None
     _check_type(record.require_not_soft_deleted(key), export_type)
-    numbers = select_versions(key, cast("str | None", request.fields.get("version")))
-    stored = [engine.read_version_record(key, number) for number in numbers]
+    version_numbers = select_versions(key, cast("str | None", request.fields.get("version")))
+    stored = [engine.read_version_record(key, version_number) for version_number in version_numbers]
     texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.kind.family)
-    keys = {str(number): text for number, text in zip(numbers, texts, strict=True)}
+    keys = {str(version_number): text for version_number, text in zip(version_numbers, texts, strict=True)}
     if export_type == "certificate-chain" and not any(keys.values()):
         raise BadRequest("selected key version does not have a certificate chain imported")
     return Response(data={"name": name, "type": key.type, "keys": keys})

@@ -11,7 +11,7 @@ from strongroom_node.engines.transit import gojson
 from strongroom_node.engines.transit.backup import store_restored_key
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES_MIN, KEY_TYPES, KeyFamily, KeyType
-from strongroom_node.engines.transit.record import COUNTER, HKDF
+from strongroom_node.engines.transit.record import COUNTER_KDF, HKDF
 from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
 
@@ -70,7 +70,7 @@ def encode_as_backup(document: dict[str, Any]) -> bytes:
         key = msgspec.convert(document, ExportedKey)
     except msgspec.ValidationError as error:
         raise BadRequest(f"invalid key: {error}") from error
-    if key.type not in KEY_TYPES or KEY_TYPES[key.type].is_external or key.kdf not in {COUNTER, HKDF}:
+    if key.type not in KEY_TYPES or KEY_TYPES[key.type].is_external or key.kdf not in {COUNTER_KDF, HKDF}:
         raise BadRequest("the key's type or key derivation function is not supported")
     first = key.min_decryption_version
     entries = {

@@ -31,7 +31,14 @@ from strongroom_node.engines.transit.key_types import (
     KeyFamily,
     KeyType,
 )
-from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, BackupStamp, TransitKey
+from strongroom_node.engines.transit.record import (
+    COUNTER_KDF,
+    HKDF,
+    VERSION_NUMBER_MAX,
+    VERSIONS_MAX,
+    BackupStamp,
+    TransitKey,
+)
 from strongroom_node.engines.transit.wrapping import check_key_type
 from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, check_rsa_numbers
@@ -42,7 +49,7 @@ from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 
 _NANOSECONDS: Final = 1_000_000_000
-_KDFS: Final = (COUNTER, HKDF)
+_KDFS: Final = (COUNTER_KDF, HKDF)
 """Indexed by the KDF's number in a backup."""
 
 TYPE_NUMBERS: Final = {
@@ -67,12 +74,12 @@ TYPE_NUMBERS: Final = {
 _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
 _VAULT_HMAC_NUMBER: Final = 11
 
-_NEVER: Final = "0001-01-01T00:00:00Z"
+_ZERO_TIME: Final = "0001-01-01T00:00:00Z"
 _KEY_COMPONENT_FIELDS: Final = ("ec_x", "ec_y", "ec_d", "rsa_key", "rsa_public_key")
 _EMPTY_VERSION: Final[dict[str, Any]] = {
     "key": None,
     "hmac_key": None,
-    "time": _NEVER,
+    "time": _ZERO_TIME,
     **dict.fromkeys(_KEY_COMPONENT_FIELDS),
     "public_key": "",
     "convergent_version": 0,
@@ -87,7 +94,7 @@ POLICY_FIELDS: Final = frozenset(
     | {"exportable", "allow_plaintext_backup", "deletion_allowed", "soft_deleted", "backup_info", "restore_info"}
 )
 """The fields of a version and of a policy that `parse_policy` accounts for."""
-_UNREADABLE: Final = (*UNREADABLE, LookupError, AttributeError, ArithmeticError, RecursionError)
+_PARSE_ERRORS: Final = (*UNREADABLE, LookupError, AttributeError, ArithmeticError, RecursionError)
 """Errors raised by a malformed document or by invalid key components."""
 
 _CONVERGENT_VERSION: Final = 3
@@ -104,7 +111,7 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
     policy: dict[str, Any] = {
         "name": name,
         **({"key_size": key.key_size} if key.key_size else {}),
-        "keys": {str(number): entries[number - key.first_version] for number in readable},
+        "keys": {str(version_number): entries[version_number - key.first_version] for version_number in readable},
         "derived": key.derived,
         "kdf": _KDFS.index(key.kdf) if key.derived else 0,
         "convergent_encryption": key.convergent,
@@ -133,14 +140,14 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
 
 
-def _encode_type(kind: KeyType, *, for_openbao: bool) -> dict[str, int]:
+def _encode_type(key_type: KeyType, *, for_openbao: bool) -> dict[str, int]:
     """Return the fields that identify a key type.
 
     Earlier releases would restore Vault's number for HMAC as a cipher. They read only `type`, whereas Go matches names
-    in any case and keeps the last value, so `Type` reaches Vault alone.
+    in any case and keeps the last value, so only Vault reads `Type`.
     """
-    fields = {"type": TYPE_NUMBERS[kind.name]}
-    if kind.family is KeyFamily.HMAC and not for_openbao:
+    fields = {"type": TYPE_NUMBERS[key_type.name]}
+    if key_type.family is KeyFamily.HMAC and not for_openbao:
         fields["Type"] = _VAULT_HMAC_NUMBER
     return fields
 
@@ -149,8 +156,8 @@ def _encode_stamp(stamp: BackupStamp | None) -> dict[str, Any] | None:
     return None if stamp is None else {"time": format_micros(stamp.time), "version": stamp.version}
 
 
-def _encode_version(key: TransitKey, number: int, stored: VersionRecord) -> dict[str, Any]:
-    created = key.get_creation_time(number)
+def _encode_version(key: TransitKey, version_number: int, stored: VersionRecord) -> dict[str, Any]:
+    created = key.get_creation_time(version_number)
     entry = {
         **_EMPTY_VERSION,
         "hmac_key": encode_base64(stored.mac),
@@ -206,32 +213,37 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
         return parse_policy(document["policy"], document["archived_keys"]["keys"])
     except BadRequest:
         raise
-    except _UNREADABLE as error:
+    except _PARSE_ERRORS as error:
         # The error's message could contain key material.
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
 def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, TransitKey, list[VersionRecord]]:
-    """Parse the two halves of a backup, which Vault also stores. Malformed input raises more than BadRequest."""
-    kind = _read_type(policy)
-    latest, available = _require_int(policy["latest_version"]), _require_int(policy.get("min_available_version", 0))
-    first = available or 1
-    if not 0 <= available <= latest <= NUMBER_MAX or not 0 < latest - first + 1 <= VERSIONS_MAX:
+    """Parse a key's policy and archive, from a backup or from Vault's storage. May raise any of `_PARSE_ERRORS`."""
+    key_type = _read_type(policy)
+    latest, min_available_version = (
+        _require_int(policy["latest_version"]),
+        _require_int(policy.get("min_available_version", 0)),
+    )
+    first = min_available_version or 1
+    if not 0 <= min_available_version <= latest <= VERSION_NUMBER_MAX or not 0 < latest - first + 1 <= VERSIONS_MAX:
         raise BadRequest("the backup's version numbers are inconsistent")
-    start = _require_int(policy.get("archive_min_version", 0))
-    entries = [_find_entry(policy, archive, start, number) for number in range(first, latest + 1)]
+    archive_min_version = _require_int(policy.get("archive_min_version", 0))
+    entries = [
+        _find_entry(policy, archive, archive_min_version, version_number) for version_number in range(first, latest + 1)
+    ]
     derived, convergent = _read_bool(policy, "derived"), _read_bool(policy, "convergent_encryption")
-    _check_derivation(policy, kind, entries, derived=derived, convergent=convergent)
+    _check_derivation(policy, key_type, entries, derived=derived, convergent=convergent)
     if policy.get("version_template"):
         raise BadRequest("backups with a version template are not supported")
-    stored = [_read_version(kind, entry) for entry in entries]
+    stored = [_read_version(key_type, entry) for entry in entries]
     if derived and not all(version.secret for version in stored):
         raise BadRequest("the backup has a derived key without its private key")
     key = TransitKey(
         id="",
-        type=kind.name,
+        type=key_type.name,
         created=tuple(_read_creation_time(entry) for entry in entries),
-        available=available,
+        available=min_available_version,
         derived=derived,
         convergent=convergent,
         kdf=_KDFS[_require_int(policy.get("kdf", 0))] if derived else HKDF,
@@ -240,7 +252,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         imported=_read_bool(policy, "Imported"),
         allow_rotation=_read_bool(policy, "AllowImportedKeyRotation"),
         auto_rotate=record.validate_rotation_period(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
-        key_size=len(stored[-1].secret) if kind.family is KeyFamily.HMAC else 0,
+        key_size=len(stored[-1].secret) if key_type.family is KeyFamily.HMAC else 0,
         backed_up=_parse_backup_stamp(policy.get("backup_info")),
         restored=_parse_backup_stamp(policy.get("restore_info")),
     )
@@ -258,36 +270,38 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
 
 def _read_type(policy: dict[str, Any]) -> KeyType:
     """Return the key type. Only an HMAC key has a `key_size`, which resolves the numbers with two meanings."""
-    number = _require_int(policy["type"])
+    type_number = _require_int(policy["type"])
     has_size = bool(policy.get("key_size"))
-    if number == _VAULT_HMAC_NUMBER and has_size:
+    if type_number == _VAULT_HMAC_NUMBER and has_size:
         return KEY_TYPES["hmac"]
-    kind = _TYPES_BY_NUMBER.get(number)
-    if kind is None or (kind.family is KeyFamily.HMAC and not has_size):
+    key_type = _TYPES_BY_NUMBER.get(type_number)
+    if key_type is None or (key_type.family is KeyFamily.HMAC and not has_size):
         raise BadRequest("the backup has an unsupported key type")
-    return kind
+    return key_type
 
 
-def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:
+def _find_entry(
+    policy: dict[str, Any], archive: list[dict[str, Any]], archive_min_version: int, version_number: int
+) -> dict[str, Any]:
     """Return a version's entry from the keys in use, or else from the archive, which has all versions."""
-    index = number - start
+    index = version_number - archive_min_version
     entry = archive[index] if 0 <= index < len(archive) else None
-    resolved = policy["keys"].get(str(number)) or entry
+    resolved = policy["keys"].get(str(version_number)) or entry
     if not isinstance(resolved, dict):
-        raise BadRequest(f"the backup lacks version {number}")
+        raise BadRequest(f"the backup lacks version {version_number}")
     return resolved
 
 
 def _check_derivation(
-    policy: dict[str, Any], kind: KeyType, entries: list[dict[str, Any]], *, derived: bool, convergent: bool
+    policy: dict[str, Any], key_type: KeyType, entries: list[dict[str, Any]], *, derived: bool, convergent: bool
 ) -> None:
-    if derived and not kind.derives:
-        raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
+    if derived and not key_type.derives:
+        raise BadRequest(f"key derivation not supported for keys of type {key_type.name}")
     if derived and not 0 <= _require_int(policy.get("kdf", 0)) < len(_KDFS):
         raise BadRequest("the backup's key derivation function is unknown")
     if not convergent:
         return
-    if not derived or kind.family is not KeyFamily.AEAD:
+    if not derived or key_type.family is not KeyFamily.AEAD:
         raise BadRequest("the backup enables convergent encryption for a key that does not support it")
     if _KDFS[_require_int(policy.get("kdf", 0))] != HKDF:
         raise BadRequest("the backup's convergent encryption has a key derivation that is too short for it")
@@ -295,11 +309,11 @@ def _check_derivation(
         raise BadRequest("the backup's convergent encryption is of an older version, which is not supported")
 
 
-def _read_version(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
-    if bool(entry.get("external_key_ref")) != kind.is_external:
+def _read_version(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
+    if bool(entry.get("external_key_ref")) != key_type.is_external:
         raise BadRequest("the backup's external_key_ref does not match its key type")
-    material = _read_material(kind, entry)
-    mac = material.secret if kind.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
+    material = _read_material(key_type, entry)
+    mac = material.secret if key_type.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
     if not HMAC_KEY_BYTES_MIN <= len(mac) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
@@ -308,24 +322,24 @@ def _read_version(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     return replace(material, mac=mac, chain=chain)
 
 
-def _read_material(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
-    match kind.family:
+def _read_material(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
+    match key_type.family:
         case KeyFamily.ECDSA:
-            return _read_ec_key(kind, entry)
+            return _read_ec_key(key_type, entry)
         case KeyFamily.RSA:
-            return _read_rsa_key(kind, entry)
+            return _read_rsa_key(key_type, entry)
         case KeyFamily.ED25519:
             return _read_ed25519_key(entry)
         case KeyFamily.EXTERNAL:
-            return _read_external_key(kind, entry)
+            return _read_external_key(key_type, entry)
         case KeyFamily.MLDSA:
-            return _read_mldsa_key(kind, entry)
+            return _read_mldsa_key(key_type, entry)
         case KeyFamily.AEAD | KeyFamily.HMAC:
             secret = decode_base64(entry["key"])
-            sizes = {kind.key_bytes} if kind.key_bytes else range(HMAC_KEY_BYTES_MIN, HMAC_KEY_BYTES_MAX + 1)
+            sizes = {key_type.key_bytes} if key_type.key_bytes else range(HMAC_KEY_BYTES_MIN, HMAC_KEY_BYTES_MAX + 1)
             if len(secret) not in sizes:
                 raise BadRequest("the backup has a key of the wrong length")
-            return VersionRecord(type=kind.name, secret=secret)
+            return VersionRecord(type=key_type.name, secret=secret)
 
 
 def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
@@ -341,7 +355,7 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
     return version_record
 
 
-def _read_external_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
+def _read_external_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     reference = entry["external_key_ref"]
     public, key_check = (decode_base64(entry.get(name, "")) for name in ("pinned_public_key", "key_check"))
     if not all(map(is_name, reference.partition(":")[::2])) or max(len(public), len(key_check)) > TEXT_BYTES_MAX:
@@ -349,43 +363,43 @@ def _read_external_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if public:
         check_key_algorithm(public)
         build_verifier(public)
-    return VersionRecord(type=kind.name, public=public, external_key_ref=reference, key_check=key_check)
+    return VersionRecord(type=key_type.name, public=public, external_key_ref=reference, key_check=key_check)
 
 
-def _read_mldsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
+def _read_mldsa_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if entry.get("public_key") == "":  # Vault's CMAC keys have the same type numbers, and may have the size of a seed
         raise BadRequest("the backup has an unsupported key type")
     if not entry["key"]:
-        public = PUBLIC_KEY_CLASSES[kind.parameter_set].from_public_bytes(decode_base64(entry["public_key"]))
-        return VersionRecord(type=kind.name, public=encode_public_der(public))
-    private = PRIVATE_KEY_CLASSES[kind.parameter_set].from_seed_bytes(decode_base64(entry["key"]))
-    version_record = versions.build_private_key_record(kind, private)
+        public = PUBLIC_KEY_CLASSES[key_type.parameter_set].from_public_bytes(decode_base64(entry["public_key"]))
+        return VersionRecord(type=key_type.name, public=encode_public_der(public))
+    private = PRIVATE_KEY_CLASSES[key_type.parameter_set].from_seed_bytes(decode_base64(entry["key"]))
+    version_record = versions.build_private_key_record(key_type, private)
     if "public_key" in entry and entry["public_key"] != format_public_key(version_record):
         raise BadRequest("the backup has an ML-DSA key whose public and private parts do not match")
     return version_record
 
 
-def _read_ec_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
-    if kind.curve is None:
+def _read_ec_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
+    if key_type.curve is None:
         raise BadRequest("the backup has numbers for a key without a curve")
-    numbers = ec.EllipticCurvePublicNumbers(_require_int(entry["ec_x"]), _require_int(entry["ec_y"]), kind.curve)
+    numbers = ec.EllipticCurvePublicNumbers(_require_int(entry["ec_x"]), _require_int(entry["ec_y"]), key_type.curve)
     if entry.get("ec_d") is None:
-        return VersionRecord(type=kind.name, public=encode_public_der(numbers.public_key()))
+        return VersionRecord(type=key_type.name, public=encode_public_der(numbers.public_key()))
     private = ec.EllipticCurvePrivateNumbers(_require_int(entry["ec_d"]), numbers).private_key()
     return VersionRecord(
-        type=kind.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
+        type=key_type.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
     )
 
 
-def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
+def _read_rsa_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if (numbers := entry.get("rsa_key")) is None:
         public_numbers = entry["rsa_public_key"]
         public = rsa.RSAPublicNumbers(_require_int(public_numbers["E"]), _require_int(public_numbers["N"])).public_key()
-        check_key_type(kind, public)
-        return VersionRecord(type=kind.name, public=encode_public_der(public))
+        check_key_type(key_type, public)
+        return VersionRecord(type=key_type.name, public=encode_public_der(public))
     d, (p, q) = _require_int(numbers["D"]), (_require_int(prime) for prime in numbers["Primes"])
-    if max(number.bit_length() for number in (d, p, q)) > kind.bits:
-        raise BadRequest(f"the backup has numbers that are too large for a key of type {kind.name}")
+    if max(number.bit_length() for number in (d, p, q)) > key_type.bits:
+        raise BadRequest(f"the backup has numbers that are too large for a key of type {key_type.name}")
     private_key = rsa.RSAPrivateNumbers(
         p,
         q,
@@ -400,9 +414,9 @@ def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     except ValueError as error:
         raise BadRequest(f"error importing key: {error}") from None
     private = private_key.private_key(unsafe_skip_rsa_key_validation=True)
-    check_key_type(kind, private.public_key())
+    check_key_type(key_type, private.public_key())
     return VersionRecord(
-        type=kind.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
+        type=key_type.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
     )
 
 
@@ -439,7 +453,7 @@ def _read_time(text: str) -> int:
 def _parse_backup_stamp(value: object) -> BackupStamp | None:
     if not isinstance(value, dict):
         return None
-    return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))
+    return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), VERSION_NUMBER_MAX)))
 
 
 __all__ = ["POLICY_FIELDS", "TYPE_NUMBERS", "VERSION_FIELDS", "decode_backup", "encode_backup", "parse_policy"]

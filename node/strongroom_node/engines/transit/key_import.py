@@ -1,4 +1,4 @@
-"""Import of external keys or public keys, and key derivation by ECDH key agreement."""
+"""Import of key material (BYOK) or public keys, and key derivation by ECDH key agreement."""
 
 from functools import partial
 from typing import Any, Final, cast
@@ -26,7 +26,7 @@ from strongroom_node.engines.transit.keys import (
     parse_key_type,
     parse_requested_type,
 )
-from strongroom_node.engines.transit.record import COUNTER, HKDF, TransitKey
+from strongroom_node.engines.transit.record import COUNTER_KDF, HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.engines.transit.wrapping import (
     PUBLIC_TEXT_BYTES_MAX,
@@ -44,27 +44,27 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_BASE_UNKNOWN: Final = "specified base key not found"
+_BASE_KEY_NOT_FOUND: Final = "specified base key not found"
 _NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imported key"
 
 
-async def _read_imported_version(engine: TransitEngine, request: Request, kind: KeyType) -> VersionRecord:
+async def _read_imported_version(engine: TransitEngine, request: Request, key_type: KeyType) -> VersionRecord:
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
-    if kind.is_external:
+    if key_type.is_external:
         raise BadRequest("unable to import keys to a policy of type external key")
-    engine.check_type_is_readable(kind)
+    engine.check_type_is_readable(key_type)
     public = request.get("public_key", "")
     if not request.has("ciphertext"):
-        return parse_public_key(kind, public)
+        return parse_public_key(key_type, public)
     algorithm = parse_oaep_hash(request.get("hash_function"))
     blob = decode_base64_field(request.get("ciphertext"), "could not decode the ciphertext: ")
     wrapping_key = get_wrapping_key(engine)
     if wrapping_key is None:
         raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
     stored = await engine.system.run_blocking(
-        lambda: parse_key_material(kind, unwrap_key(wrapping_key, blob, algorithm))
+        lambda: parse_key_material(key_type, unwrap_key(wrapping_key, blob, algorithm))
     )
-    if public and parse_public_key(kind, public).public != stored.public:
+    if public and parse_public_key(key_type, public).public != stored.public:
         raise BadRequest("public_key does not match the key in ciphertext")
     return stored
 
@@ -72,10 +72,10 @@ async def _read_imported_version(engine: TransitEngine, request: Request, kind: 
 async def import_key(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key from imported key material."""
     name = validate_name(request.fields["name"])
-    kind = parse_requested_type(request)
+    key_type = parse_requested_type(request)
     derived = request.get("derived", False)
-    if derived and not kind.derives:
-        raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
+    if derived and not key_type.derives:
+        raise BadRequest(f"key derivation not supported for keys of type {key_type.name}")
     auto_rotate = record.validate_rotation_period(request.get("auto_rotate_period", 0.0))
     allow_rotation = request.get("allow_rotation", False)
     if auto_rotate and not allow_rotation:
@@ -84,26 +84,26 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         raise BadRequest(
             "the import path cannot be used with an existing key; use import-version to rotate an existing imported key"
         )
-    stored = await _read_imported_version(engine, request, kind)
+    stored = await _read_imported_version(engine, request, key_type)
     if derived and not stored.secret:
         raise BadRequest("a derived key cannot be imported as a public key only")
     key = TransitKey(
         id=generate_key_id(),
-        type=kind.name,
+        type=key_type.name,
         created=(engine.now(),),
         derived=derived,
         # Vault uses its legacy KDF for imported symmetric keys, and its ciphertexts must decrypt here.
-        kdf=COUNTER if derived and kind.family is KeyFamily.AEAD else HKDF,
+        kdf=COUNTER_KDF if derived and key_type.family is KeyFamily.AEAD else HKDF,
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
         imported=True,
         allow_rotation=allow_rotation,
         auto_rotate=auto_rotate,
-        key_size=len(stored.secret) if kind.family is KeyFamily.HMAC else 0,
+        key_size=len(stored.secret) if key_type.family is KeyFamily.HMAC else 0,
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     )
     await _store_new_key(engine, name, key, stored)
-    warnings = list_type_warnings(request, kind)
+    warnings = list_type_warnings(request, key_type)
     return Response(warnings=warnings) if warnings else None
 
 
@@ -153,19 +153,19 @@ async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored
 
 
 async def _add_private_key(
-    engine: TransitEngine, name: str, key: TransitKey, number: int, imported_version: VersionRecord
+    engine: TransitEngine, name: str, key: TransitKey, version_number: int, imported_version: VersionRecord
 ) -> None:
     """Add the private key to a public-only version, keeping its HMAC key and certificates."""
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
-        if before is None or before.id != key.id or not before.first_version <= number <= before.latest_version:
+        if before is None or before.id != key.id or not before.first_version <= version_number <= before.latest_version:
             raise BadRequest("no such key version")
-        stored = load_version_record(tx, before, number)
+        stored = load_version_record(tx, before, version_number)
         if stored.secret:
             raise BadRequest("private key imported, key version cannot be updated")
         if not imported_version.secret or imported_version.public != stored.public:
             raise BadRequest("the private key does not belong to the public key of this version")
-        put_version(tx, before, number, msgspec.structs.replace(stored, secret=imported_version.secret))
+        put_version(tx, before, version_number, msgspec.structs.replace(stored, secret=imported_version.secret))
     await tx.commit()
 
 
@@ -179,40 +179,44 @@ async def derive_ecdh_key(engine: TransitEngine, request: Request) -> Response |
         raise BadRequest("peer public key not provided")
     if (algorithm := request.get("key_derivation_algorithm", "ecdh")) != "ecdh":
         raise BadRequest(f"key derivation algorithm {algorithm[:32]} not supported")
-    kind = parse_key_type(request.get("derived_key_type", KEY_TYPE_DEFAULT))
-    if kind.family is not KeyFamily.AEAD:
-        raise BadRequest(f"unknown key type {kind.name}")
+    key_type = parse_key_type(request.get("derived_key_type", KEY_TYPE_DEFAULT))
+    if key_type.family is not KeyFamily.AEAD:
+        raise BadRequest(f"unknown key type {key_type.name}")
     base_name = fields.get("base_key_name", "")
     if not is_name(base_name):
-        raise BadRequest(_BASE_UNKNOWN)
-    base = engine.require_usable_key(base_name, _BASE_UNKNOWN)
+        raise BadRequest(_BASE_KEY_NOT_FOUND)
+    base = engine.require_usable_key(base_name, _BASE_KEY_NOT_FOUND)
     if base.kind.family is not KeyFamily.ECDSA:
         raise BadRequest(f"base key type {base.type} does not support key agreement")
-    number = record.select_signing_version(base, int(fields.get("base_key_version", 0)))
-    version = cast("ECDSAVersion", engine.get_version(base, number))
+    version_number = record.select_signing_version(base, int(fields.get("base_key_version", 0)))
+    version = cast("ECDSAVersion", engine.get_version(base, version_number))
     peer = _read_peer_key(peer_text, base.kind)
     shared_secret = await engine.system.run_blocking(partial(version.compute_shared_secret, peer))
-    stored = versions.build_symmetric_record(kind, derive_key_bytes(HKDF, shared_secret, b"", kind.key_bytes))
+    stored = versions.build_symmetric_record(key_type, derive_key_bytes(HKDF, shared_secret, b"", key_type.key_bytes))
     key = engine.get_key(name)
     if key is None:
-        new_key = TransitKey(id=generate_key_id(), type=kind.name, created=(engine.now(),), imported=True)
+        new_key = TransitKey(id=generate_key_id(), type=key_type.name, created=(engine.now(),), imported=True)
         await _store_new_key(engine, name, new_key, stored)
-    elif key.type != kind.name:
-        raise BadRequest(f"key {name} is of type {key.type}, not {kind.name}")
+    elif key.type != key_type.name:
+        raise BadRequest(f"key {name} is of type {key.type}, not {key_type.name}")
     else:
         await _add_version(engine, name, key, stored)
     return None
 
 
-def _read_peer_key(text: str, kind: KeyType) -> ec.EllipticCurvePublicKey:
+def _read_peer_key(text: str, key_type: KeyType) -> ec.EllipticCurvePublicKey:
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
         raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:
         peer = load_public_key(text)
     except UNREADABLE:
         raise BadRequest("failed to parse supplied peer public key PEM") from None
-    if not isinstance(peer, ec.EllipticCurvePublicKey) or kind.curve is None or peer.curve.name != kind.curve.name:
-        raise BadRequest(f"base private key type {kind.name} does not match peer public key curve")
+    if (
+        not isinstance(peer, ec.EllipticCurvePublicKey)
+        or key_type.curve is None
+        or peer.curve.name != key_type.curve.name
+    ):
+        raise BadRequest(f"base private key type {key_type.name} does not match peer public key curve")
     return peer
 
 
@@ -266,7 +270,7 @@ PATHS = (
             "base_key_version": Int("Version of the base key; 0 for the latest."),
             "peer_public_key": Text("The peer's public key in PEM.", syntax="file"),
             "derived_key_type": Text("Type of the key to create.", default=KEY_TYPE_DEFAULT),
-            "key_derivation_algorithm": Text("ecdh.", default="ecdh"),
+            "key_derivation_algorithm": Text("Key agreement algorithm; only ecdh is supported.", default="ecdh"),
         },
         update=derive_ecdh_key,
         help="Derive a symmetric key by ECDH key agreement.",

@@ -47,20 +47,20 @@ class KeySettings:
 
     def validate(self) -> "KeySettings":
         """Validate the settings and return them. Raise BadRequest if they conflict."""
-        kind = self.kind
+        key_type = self.kind
         if self.convergent and not self.derived:
             raise BadRequest("convergent encryption requires derivation to be enabled")
-        if self.derived and not kind.derives:
-            raise BadRequest(f"key derivation and convergent encryption not supported for keys of type {kind.name}")
-        if self.convergent and kind.family is not KeyFamily.AEAD:
-            raise BadRequest(f"convergent encryption not supported for keys of type {kind.name}")
-        if kind.is_external and self.auto_rotate:
+        if self.derived and not key_type.derives:
+            raise BadRequest(f"key derivation and convergent encryption not supported for keys of type {key_type.name}")
+        if self.convergent and key_type.family is not KeyFamily.AEAD:
+            raise BadRequest(f"convergent encryption not supported for keys of type {key_type.name}")
+        if key_type.is_external and self.auto_rotate:
             raise BadRequest("cannot enable auto-rotation with external keys")
-        if kind.family is KeyFamily.HMAC:
+        if key_type.family is KeyFamily.HMAC:
             if not HMAC_KEY_BYTES_MIN <= self.key_size <= HMAC_KEY_BYTES_MAX:
                 raise BadRequest(f"invalid key_size {self.key_size}")
         elif self.key_size:
-            raise BadRequest(f"key_size is not valid for algorithm {kind.name}")
+            raise BadRequest(f"key_size is not valid for algorithm {key_type.name}")
         return self
 
     def build_key(self, now: int) -> TransitKey:
@@ -81,10 +81,10 @@ class KeySettings:
 
 def parse_key_type(name: str) -> KeyType:
     """Return the key type with this name. Raises BadRequest."""
-    kind = KEY_TYPES.get(name)
-    if kind is None:
+    key_type = KEY_TYPES.get(name)
+    if key_type is None:
         raise BadRequest(f"unknown key type {name[:32]}")
-    return kind
+    return key_type
 
 
 def parse_requested_type(request: Request) -> KeyType:
@@ -95,16 +95,16 @@ def parse_requested_type(request: Request) -> KeyType:
         name = f"mldsa-{parameter_set}"
         if name not in KEY_TYPES:
             raise BadRequest(f"parameter_set must be 44, 65 or 87 for key type {VAULT_MLDSA_TYPE}")
-    kind = parse_key_type(name)
-    if parameter_set and kind.parameter_set and parameter_set != str(kind.parameter_set):
-        raise BadRequest(f"parameter_set {parameter_set[:32]} contradicts key type {kind.name}")
-    return kind
+    key_type = parse_key_type(name)
+    if parameter_set and key_type.parameter_set and parameter_set != str(key_type.parameter_set):
+        raise BadRequest(f"parameter_set {parameter_set[:32]} contradicts key type {key_type.name}")
+    return key_type
 
 
-def list_type_warnings(request: Request, kind: KeyType) -> list[str]:
+def list_type_warnings(request: Request, key_type: KeyType) -> list[str]:
     """Return a warning if the request has a `parameter_set` that does not apply to the key type."""
-    is_ignored = request.get("parameter_set", "") and not kind.parameter_set
-    return [f"parameter_set is ignored: it does not apply to key type {kind.name}"] if is_ignored else []
+    is_ignored = request.get("parameter_set", "") and not key_type.parameter_set
+    return [f"parameter_set is ignored: it does not apply to key type {key_type.name}"] if is_ignored else []
 
 
 async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
@@ -124,7 +124,7 @@ async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySetti
 
 def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: bytes = b"") -> dict[str, Any]:
     """Describe a key for a response. For a derived key, show the public keys derived from `context`."""
-    kind = key.kind
+    key_type = key.kind
     data: dict[str, Any] = {
         "name": name,
         "type": key.type,
@@ -139,14 +139,14 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
         "allow_plaintext_backup": key.plaintext_backup,
         "imported_key": key.imported,
         "soft_deleted": key.soft_deleted,
-        "supports_encryption": kind.encrypts,
-        "supports_decryption": kind.encrypts,
-        "supports_signing": kind.signs,
-        "supports_derivation": kind.derives,
+        "supports_encryption": key_type.encrypts,
+        "supports_decryption": key_type.encrypts,
+        "supports_signing": key_type.signs,
+        "supports_derivation": key_type.derives,
     }
     if key.has_vault_type_name:
         data["type"] = VAULT_MLDSA_TYPE
-        data["parameter_set"] = str(kind.parameter_set)
+        data["parameter_set"] = str(key_type.parameter_set)
     if key.imported:
         data["imported_key_allow_rotation"] = key.allow_rotation
     if key.derived:
@@ -159,18 +159,21 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
     for stamp, label in ((key.backed_up, "backup_info"), (key.restored, "restore_info")):
         if stamp is not None:
             data[label] = {"time": format_micros(stamp.time), "version": stamp.version}
-    if kind.family is KeyFamily.HMAC:
+    if key_type.family is KeyFamily.HMAC:
         data["key_size"] = key.key_size
     else:
-        numbers = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
-        data["keys"] = {str(number): _describe_version(engine, key, number, context) for number in numbers}
+        version_numbers = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
+        data["keys"] = {
+            str(version_number): _describe_version(engine, key, version_number, context)
+            for version_number in version_numbers
+        }
     return data
 
 
-def _describe_version(engine: TransitEngine, key: TransitKey, number: int, context: bytes) -> Any:
+def _describe_version(engine: TransitEngine, key: TransitKey, version_number: int, context: bytes) -> Any:
     if not key.kind.signs:
-        return key.get_creation_time(number) // MICROSECONDS
-    stored = engine.read_version_record(key, number)
+        return key.get_creation_time(version_number) // MICROSECONDS
+    stored = engine.read_version_record(key, version_number)
     if key.kind.is_external:
         return stored.external_key_ref
     public = format_public_key(stored)
@@ -180,7 +183,7 @@ def _describe_version(engine: TransitEngine, key: TransitKey, number: int, conte
         "name": key.kind.label,
         "public_key": public,
         "certificate_chain": format_chain(stored.chain),
-        "creation_time": format_micros(key.get_creation_time(number)),
+        "creation_time": format_micros(key.get_creation_time(version_number)),
     }
 
 
@@ -196,21 +199,21 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key. An existing key is left unchanged and described with a warning."""
     name = validate_name(request.fields["name"])
     key = engine.get_key(name)
-    kind = parse_requested_type(request)
-    needs_no_size = key is not None and kind.family is KeyFamily.HMAC
+    key_type = parse_requested_type(request)
+    is_key_size_optional = key is not None and key_type.family is KeyFamily.HMAC
     settings = KeySettings(
-        kind,
+        key_type,
         derived=request.get("derived", False),
         convergent=request.get("convergent_encryption", False),
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
         auto_rotate=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
-        key_size=request.get("key_size", 0) or (HMAC_KEY_BYTES_MIN if needs_no_size else 0),
+        key_size=request.get("key_size", 0) or (HMAC_KEY_BYTES_MIN if is_key_size_optional else 0),
         external_key_ref=request.get("external_key_ref", ""),
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     ).validate()
     context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
-    warnings = list_type_warnings(request, kind)
+    warnings = list_type_warnings(request, key_type)
     if key is None:
         key = await get_or_create_key(engine, name, settings)
     else:

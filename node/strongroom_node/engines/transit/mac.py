@@ -19,7 +19,7 @@ from strongroom_node.engines.transit.batch import (
     run_single,
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
-from strongroom_node.engines.transit.encrypt import NOT_FOUND
+from strongroom_node.engines.transit.encrypt import KEY_NOT_FOUND
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, HASHES
@@ -32,7 +32,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 INPUT_INVALID: Final = "unable to decode input as base64: "
-_MISSING: Final = "missing input for HMAC"
+_MISSING_INPUT: Final = "missing input for HMAC"
 
 
 class HMACItem(BatchItem, frozen=True, kw_only=True, gc=False):
@@ -50,10 +50,10 @@ def parse_mac_algorithm(request: Request, *names: str) -> str:
     return str(name)
 
 
-def _generate_mac(version: KeyVersion, number: int, algorithm: str, text: str) -> Result:
+def _generate_mac(version: KeyVersion, version_number: int, algorithm: str, text: str) -> Result:
     return {
         "hmac": join_versioned(
-            number, encode_base64(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)))
+            version_number, encode_base64(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)))
         )
     }
 
@@ -71,25 +71,25 @@ def prepare_verify_mac(engine: TransitEngine, key: TransitKey, algorithm: str, t
     """Return a job that verifies an HMAC against the input in constant time. Raises BadRequest."""
     if not hmac_text.startswith("vault:v"):
         raise BadRequest("invalid HMAC to verify: no prefix")
-    number, body = split_versioned(hmac_text, "HMAC")
-    if number > key.latest_version:
+    version_number, body = split_versioned(hmac_text, "HMAC")
+    if version_number > key.latest_version:
         raise BadRequest("invalid HMAC: version is too new")
-    if not record.may_decrypt_or_verify(key, number):
+    if not record.may_decrypt_or_verify(key, version_number):
         raise BadRequest("cannot verify HMAC: version is too old (disallowed by policy)")
-    return partial(_verify_mac, engine.get_version(key, number), algorithm, text, body)
+    return partial(_verify_mac, engine.get_version(key, version_number), algorithm, text, body)
 
 
 async def generate_hmac(engine: TransitEngine, request: Request) -> Response | None:
     """Generate the HMAC of one input or a batch."""
     algorithm = parse_mac_algorithm(request)
-    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
-    number = record.select_hmac_version(key, int(request.get("key_version", 0)))
-    version = engine.get_version(key, number)
+    key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
+    version_number = record.select_hmac_version(key, int(request.get("key_version", 0)))
+    version = engine.get_version(key, version_number)
 
     def prepare(text: str | None) -> Job:
         if text is None:
-            raise BadRequest(_MISSING)
-        return partial(_generate_mac, version, number, algorithm, text)
+            raise BadRequest(_MISSING_INPUT)
+        return partial(_generate_mac, version, version_number, algorithm, text)
 
     if not is_batch(request):
         job = prepare(request.fields.get("input"))

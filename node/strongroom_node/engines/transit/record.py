@@ -13,13 +13,13 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 
 HKDF: Final = "hkdf_sha256"
-COUNTER: Final = "hmac-sha256-counter"
+COUNTER_KDF: Final = "hmac-sha256-counter"
 """Vault's legacy KDF, which it still uses for derived keys that were imported."""
 
 VERSIONS_MAX: Final = 10_000
 """Maximum versions per key: more than a year of hourly rotation. Reading a key costs up to 5 us per version."""
 
-NUMBER_MAX: Final = 999_999_999
+VERSION_NUMBER_MAX: Final = 999_999_999
 """The highest allowed version number. Only a backup could contain a higher one."""
 
 AUTO_ROTATE_SECONDS_MIN: Final = 3600
@@ -81,9 +81,9 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the number of the latest version."""
         return self.first_version + len(self.created) - 1
 
-    def get_creation_time(self, number: int) -> int:
+    def get_creation_time(self, version_number: int) -> int:
         """Return a version's creation time in microseconds."""
-        return self.created[number - self.first_version]
+        return self.created[version_number - self.first_version]
 
     def compute_next_rotation(self) -> int:
         """Return the time of the next automatic rotation in microseconds, or 0 for never."""
@@ -109,48 +109,48 @@ def require_not_soft_deleted(key: TransitKey) -> TransitKey:
     return key
 
 
-def select_encryption_version(key: TransitKey, requested: int) -> int:
+def select_encryption_version(key: TransitKey, requested_version: int) -> int:
     """Validate and return the requested encryption version; 0 means the latest. Raises BadRequest."""
-    return _select_write_version(key, requested, "encryption")
+    return _select_write_version(key, requested_version, "encryption")
 
 
-def select_signing_version(key: TransitKey, requested: int) -> int:
+def select_signing_version(key: TransitKey, requested_version: int) -> int:
     """Validate and return the requested signing version; 0 means the latest. Raises BadRequest."""
-    return _select_write_version(key, requested, "signing")
+    return _select_write_version(key, requested_version, "signing")
 
 
-def _select_write_version(key: TransitKey, requested: int, purpose: str) -> int:
-    if requested == 0:
+def _select_write_version(key: TransitKey, requested_version: int, purpose: str) -> int:
+    if requested_version == 0:
         return key.latest_version
-    if requested < 0:
+    if requested_version < 0:
         raise BadRequest(f"requested version for {purpose} is negative")
-    if requested > key.latest_version:
+    if requested_version > key.latest_version:
         raise BadRequest(f"requested version for {purpose} is higher than the latest key version")
-    if requested < key.min_encryption:
+    if requested_version < key.min_encryption:
         raise BadRequest(f"requested version for {purpose} is less than the minimum encryption key version")
-    if requested < key.min_decryption:
+    if requested_version < key.min_decryption:
         raise BadRequest("no such key version")  # its output could not be decrypted or verified
-    return requested
+    return requested_version
 
 
-def select_hmac_version(key: TransitKey, requested: int) -> int:
+def select_hmac_version(key: TransitKey, requested_version: int) -> int:
     """Validate and return the requested HMAC version; 0 means the latest. Raises BadRequest."""
-    if requested == 0:
+    if requested_version == 0:
         return key.latest_version
-    if requested < 0:
+    if requested_version < 0:
         raise BadRequest("key version does not exist (cannot be negative)")
-    if requested > key.latest_version:
+    if requested_version > key.latest_version:
         raise BadRequest(f"key version does not exist; latest key version is {key.latest_version}")
-    if requested < key.min_encryption:
+    if requested_version < key.min_encryption:
         raise BadRequest("cannot generate HMAC: version is too old (disallowed by policy)")
-    if requested < key.min_decryption:
+    if requested_version < key.min_decryption:
         raise BadRequest("no such key version")
-    return requested
+    return requested_version
 
 
-def may_decrypt_or_verify(key: TransitKey, number: int) -> bool:
+def may_decrypt_or_verify(key: TransitKey, version_number: int) -> bool:
     """Return whether this version may be used to decrypt or verify."""
-    return max(key.min_decryption, key.first_version) <= number <= key.latest_version
+    return max(key.min_decryption, key.first_version) <= version_number <= key.latest_version
 
 
 # --- changes
@@ -195,23 +195,25 @@ def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
     return changed
 
 
-def trim_versions(key: TransitKey, number: int) -> tuple[TransitKey, range]:
-    """Return the key record without the versions below `number`, and the removed numbers. Raises BadRequest."""
-    if number < key.available:
+def trim_versions(key: TransitKey, version_number: int) -> tuple[TransitKey, range]:
+    """Return the key record without the versions below `version_number`, and the removed numbers. Raises BadRequest."""
+    if version_number < key.available:
         raise BadRequest("minimum available version cannot be decremented")
     if key.min_encryption == 0:
         raise BadRequest("minimum available version cannot be set when minimum encryption version is not set")
-    if number > key.latest_version:
-        raise BadRequest(f"cannot set min available version of {number}, latest key version is {key.latest_version}")
-    if number > key.min_encryption:
+    if version_number > key.latest_version:
+        raise BadRequest(
+            f"cannot set min available version of {version_number}, latest key version is {key.latest_version}"
+        )
+    if version_number > key.min_encryption:
         raise BadRequest("minimum available version cannot be greater than minimum encryption version")
-    if number > key.min_decryption:
+    if version_number > key.min_decryption:
         raise BadRequest("minimum available version cannot be greater than minimum decryption version")
-    if number < 1:
+    if version_number < 1:
         raise BadRequest("minimum available version must be positive")
-    trimmed_versions = range(key.first_version, number)
+    trimmed_versions = range(key.first_version, version_number)
     return msgspec.structs.replace(
-        key, available=number, created=key.created[len(trimmed_versions) :]
+        key, available=version_number, created=key.created[len(trimmed_versions) :]
     ), trimmed_versions
 
 

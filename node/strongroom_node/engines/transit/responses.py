@@ -7,7 +7,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Map, Text
 Fields = dict[str, Field]
 
 
-class _Versions(Map):
+class _VersionMap(Map):
     """A map of versions. A value that is a number is a Unix time."""
 
     __slots__ = ()
@@ -17,7 +17,7 @@ class _Versions(Map):
 KEY: Final[Fields] = {
     "type": Text("Type of the key."),
     "latest_version": Int("Number of the latest version."),
-    "keys": _Versions("The creation time of each version, and the public key of an asymmetric one."),
+    "keys": _VersionMap("The creation time of each version, and the public key of an asymmetric one."),
     "min_available_version": Int("Oldest version that has not been trimmed."),
     "min_decryption_version": Int("Oldest version that may decrypt or verify."),
     "min_encryption_version": Int("Oldest version that may encrypt or sign; 0 for the latest."),

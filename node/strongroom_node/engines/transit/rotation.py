@@ -7,11 +7,11 @@ import structlog
 
 from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.engine import (
-    DUE,
     KEYS,
+    ROTATION_INDEX,
     TransitEngine,
-    build_due_path,
-    parse_due_path,
+    build_rotation_index_key,
+    parse_rotation_index_key,
     put_new_version,
 )
 from strongroom_node.sdk.errors import RequestError
@@ -30,11 +30,18 @@ async def rotate_due_keys(engine: TransitEngine) -> float:
     """
     now = engine.now()
     after = ""
-    while entries := [entry for entry in engine.view.walk(DUE, after, PAGE_SIZE) if parse_due_path(entry)[0] <= now]:
+    while entries := [
+        entry
+        for entry in engine.view.walk(ROTATION_INDEX, after, PAGE_SIZE)
+        if parse_rotation_index_key(entry)[0] <= now
+    ]:
         for entry in entries:
-            await _rotate_key(engine, *parse_due_path(entry))
+            await _rotate_key(engine, *parse_rotation_index_key(entry))
         after = entries[-1]
-    return min((parse_due_path(first)[0] / MICROSECONDS for first in engine.view.walk(DUE, limit=1)), default=math.inf)
+    return min(
+        (parse_rotation_index_key(first)[0] / MICROSECONDS for first in engine.view.walk(ROTATION_INDEX, limit=1)),
+        default=math.inf,
+    )
 
 
 async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
@@ -48,7 +55,7 @@ async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)
             if before is None or before.compute_next_rotation() != due_at:
-                tx.delete(build_due_path(due_at, name))
+                tx.delete(build_rotation_index_key(due_at, name))
             elif stored is not None and stored.type == before.type:
                 put_new_version(tx, name, before, record.rotate_key(before, engine.now()), stored)
         await tx.commit()

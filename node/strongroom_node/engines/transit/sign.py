@@ -24,7 +24,7 @@ from strongroom_node.engines.transit.batch import (
 )
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.crypto.external import ExternalVersion
-from strongroom_node.engines.transit.decrypt import TOO_OLD
+from strongroom_node.engines.transit.decrypt import VERSION_TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import INPUT_INVALID, parse_mac_algorithm, prepare_verify_mac
@@ -32,7 +32,7 @@ from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import (
     HASH_DEFAULT,
     MU_HASH,
-    MU_MISUSED,
+    MU_REQUIREMENTS_ERROR,
     SignatureOptions,
     parse_signature_options,
 )
@@ -51,7 +51,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 CONTEXT_INVALID: Final = "failed to base64-decode context: "
-_PURE_ED25519: Final = "Only pure Ed25519 signatures are supported; make the context part of the input."
+_ONLY_PURE_ED25519: Final = "Only pure Ed25519 signatures are supported; make the context part of the input."
 
 
 class SignItem(BatchItem, frozen=True, kw_only=True, gc=False):
@@ -75,18 +75,18 @@ class VerifyItem(BatchItem, frozen=True, kw_only=True, gc=False):
 def _decode_item(item: SignItem | VerifyItem) -> tuple[bytes, bytes]:
     """Return an item's input and derivation context. Raises BadRequest."""
     if item.signature_context:
-        raise BadRequest(f"signature_context is not supported: {_PURE_ED25519}")
+        raise BadRequest(f"signature_context is not supported: {_ONLY_PURE_ED25519}")
     return decode_base64_field(item.input, INPUT_INVALID), decode_base64_field(item.context, CONTEXT_INVALID)
 
 
 def _sign_item(
-    key: TransitKey, version: SigningVersion, number: int, options: SignatureOptions, item: SignItem
+    key: TransitKey, version: SigningVersion, version_number: int, options: SignatureOptions, item: SignItem
 ) -> Result:
     data, context = _decode_item(item)
     signer = version.for_context(key, context)
     signature = signer.sign(data, options)
     encode = encode_base64url if options.is_jws else encode_base64
-    result: Result = {"signature": join_versioned(number, encode(signature)), "key_version": number}
+    result: Result = {"signature": join_versioned(version_number, encode(signature)), "key_version": version_number}
     if key.derived:
         result["public_key"] = format_public_key(signer.stored)
     return result
@@ -107,25 +107,27 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     """Sign one input or a batch."""
     options = parse_signature_options(request)
     key = engine.require_usable_key(request.fields["name"], "signing key not found")
-    kind = key.kind
-    if not kind.signs:
+    key_type = key.kind
+    if not key_type.signs:
         raise BadRequest(f"key type {key.type} does not support signing")
-    if options.is_mu and kind.family is not KeyFamily.MLDSA:
-        raise BadRequest(MU_MISUSED)
-    number = record.select_signing_version(key, request.fields.get("key_version", 0))
-    if kind.is_external:
-        return await _sign_externally(request, engine.open_external_version(key, number), number, options)
-    version = cast("SigningVersion", engine.get_version(key, number))
-    is_slow = kind.is_slow or kind.is_rsa
+    if options.is_mu and key_type.family is not KeyFamily.MLDSA:
+        raise BadRequest(MU_REQUIREMENTS_ERROR)
+    version_number = record.select_signing_version(key, request.fields.get("key_version", 0))
+    if key_type.is_external:
+        return await _sign_externally(
+            request, engine.open_external_version(key, version_number), version_number, options
+        )
+    version = cast("SigningVersion", engine.get_version(key, version_number))
+    is_slow = key_type.is_slow or key_type.is_rsa
     if not is_batch(request):
         item = SignItem(input=request.fields.get("input"), context=request.fields.get("context"))
-        job = partial(_sign_item, key, version, number, options, item)
+        job = partial(_sign_item, key, version, version_number, options, item)
         return Response(data=await run_single(engine, request, job, is_slow=is_slow))
 
     def prepare(item: SignItem) -> Job:
         if item.input is None:
             raise BadRequest("missing input")
-        return partial(_sign_item, key, version, number, options, item)
+        return partial(_sign_item, key, version, version_number, options, item)
 
     items = parse_items(request, SignItem)
     results, _ = await run_batch(
@@ -144,7 +146,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def _sign_externally(
-    request: Request, version: ExternalVersion, number: int, options: SignatureOptions
+    request: Request, version: ExternalVersion, version_number: int, options: SignatureOptions
 ) -> Response:
     encode = encode_base64url if options.is_jws else encode_base64
 
@@ -152,7 +154,7 @@ async def _sign_externally(
         if item.input is None:
             raise BadRequest("missing input")
         signature = await version.sign(_decode_item(item)[0], options)
-        return {"signature": join_versioned(number, encode(signature)), "key_version": number}
+        return {"signature": join_versioned(version_number, encode(signature)), "key_version": version_number}
 
     if not is_batch(request):
         return Response(data=await sign_item(SignItem(input=request.fields.get("input", ""))))
@@ -172,33 +174,40 @@ def _parse_signature(key: TransitKey, item: VerifyItem) -> tuple[int, str]:
     """Return the version and the body of a signature that the key may verify. Raises BadRequest."""
     if not key.kind.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
-    number, body = split_versioned(item.signature or "", "signature")
-    if number > key.latest_version:
+    version_number, body = split_versioned(item.signature or "", "signature")
+    if version_number > key.latest_version:
         raise BadRequest("invalid signature: version is too new")
-    if not record.may_decrypt_or_verify(key, number):
-        raise BadRequest(TOO_OLD)
-    return number, body
+    if not record.may_decrypt_or_verify(key, version_number):
+        raise BadRequest(VERSION_TOO_OLD)
+    return version_number, body
 
 
 def _prepare_verify(engine: TransitEngine, key: TransitKey, options: SignatureOptions, item: VerifyItem) -> Job:
-    number, body = _parse_signature(key, item)
-    return partial(_verify_item, key, cast("SigningVersion", engine.get_version(key, number)), body, options, item)
+    version_number, body = _parse_signature(key, item)
+    return partial(
+        _verify_item, key, cast("SigningVersion", engine.get_version(key, version_number)), body, options, item
+    )
 
 
 def _create_external_verifier(
     engine: TransitEngine, key: TransitKey, options: SignatureOptions
 ) -> Callable[[VerifyItem], Awaitable[Result]]:
-    """Return a function that verifies an item with the public half of an external key."""
+    """Return a function that verifies an item with the public key of an external key."""
     open_version = cache(partial(engine.open_external_version, key))
 
     async def verify_item(item: VerifyItem) -> Result:
         if item.input is None:
             raise BadRequest("missing input")
-        number, body = _parse_signature(key, item)
-        verifier = await open_version(number).load_verifier()
+        version_number, body = _parse_signature(key, item)
+        verifier = await open_version(version_number).load_verifier()
         job = partial(_verify_item, key, verifier, body, options, item)
         result = await engine.system.run_blocking(job)
-        if options.is_jws and not result["valid"] and verifier.kind.curve and not open_version(number).is_pinned:
+        if (
+            options.is_jws
+            and not result["valid"]
+            and verifier.kind.curve
+            and not open_version(version_number).is_pinned
+        ):
             with suppress(BadRequest):  # OpenBao leaves the signature of an external key in DER
                 der = encode_base64(decode_base64url(body))
                 job = partial(_verify_item, key, verifier, der, replace(options, is_jws=False), item)
@@ -294,7 +303,7 @@ _FIELDS: Final[dict[str, Field]] = {
         options=("asn1", "jws"),
     ),
     "salt_length": Text("Salt length for RSA-PSS: auto, hash or a number of bytes.", default="auto"),
-    "signature_context": Unsupported(_PURE_ED25519),
+    "signature_context": Unsupported(_ONLY_PURE_ED25519),
 }
 _SIGN_FIELDS: Final[dict[str, Field]] = {**_FIELDS, "key_version": Int("Key version to use; 0 for the latest.")}
 _VERIFY_FIELDS: Final[dict[str, Field]] = {

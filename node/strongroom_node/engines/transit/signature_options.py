@@ -24,7 +24,7 @@ HASH_DEFAULT: Final = "sha2-256"
 NO_HASH: Final = "none"
 MU_HASH: Final = "mldsa-mu"
 """The input is ML-DSA's message representative, so that a large message need not be sent (FIPS 204, section 6.2)."""
-MU_MISUSED: Final = f"hash_algorithm={MU_HASH} requires prehashed=true and a ML-DSA compatible key"
+MU_REQUIREMENTS_ERROR: Final = f"hash_algorithm={MU_HASH} requires prehashed=true and a ML-DSA compatible key"
 
 SALT_AUTO: Final = 0
 """Sign with the longest salt, verify with any."""
@@ -75,19 +75,23 @@ def parse_signature_options(request: Request) -> SignatureOptions:
     name = fields.get("urlalgorithm") or fields.get("hash_algorithm") or fields.get("algorithm") or HASH_DEFAULT
     prehashed = bool(fields.get("prehashed", False))
     scheme = str(fields.get("signature_algorithm", ""))
-    form = request.get("marshaling_algorithm", "asn1")
-    if form not in {"asn1", "jws"}:
-        raise BadRequest(f'invalid marshaling type "{form[:32]}"')
+    marshaling = request.get("marshaling_algorithm", "asn1")
+    if marshaling not in {"asn1", "jws"}:
+        raise BadRequest(f'invalid marshaling type "{marshaling[:32]}"')
     if name == MU_HASH:
         if not prehashed:
-            raise BadRequest(MU_MISUSED)
-        return SignatureOptions(None, prehashed, is_jws=form == "jws", is_mu=True)
+            raise BadRequest(MU_REQUIREMENTS_ERROR)
+        return SignatureOptions(None, prehashed, is_jws=marshaling == "jws", is_mu=True)
     if name == NO_HASH:
         algorithm = None
     elif (algorithm := HASHES.get(name)) is None:
         raise BadRequest(f'invalid hash algorithm "{name[:32]}"')
     return SignatureOptions(
-        algorithm, prehashed, scheme or "pss", _parse_salt_length(request.get("salt_length", "auto")), form == "jws"
+        algorithm,
+        prehashed,
+        scheme or "pss",
+        _parse_salt_length(request.get("salt_length", "auto")),
+        marshaling == "jws",
     )
 
 

@@ -32,34 +32,34 @@ _CLASSES: Final[dict[KeyFamily, type[KeyVersion]]] = {
 }
 
 
-def generate_material(kind: KeyType, key_size: int) -> VersionRecord:
+def generate_material(key_type: KeyType, key_size: int) -> VersionRecord:
     """Generate key material. `key_size` applies to HMAC keys only.
 
     RSA takes from 50 ms to several seconds, so generate it off the event loop.
     """
-    match kind.family:
+    match key_type.family:
         case KeyFamily.AEAD:
-            return build_symmetric_record(kind, random_bytes(kind.key_bytes))
+            return build_symmetric_record(key_type, random_bytes(key_type.key_bytes))
         case KeyFamily.HMAC:
-            return build_symmetric_record(kind, random_bytes(key_size))
+            return build_symmetric_record(key_type, random_bytes(key_size))
         case KeyFamily.ED25519:
             return build_record_from_ed25519(ed25519.Ed25519PrivateKey.generate())
         case KeyFamily.ECDSA:
-            if kind.curve is None:
-                raise ValueError(f"{kind.name} has no curve")
-            return build_private_key_record(kind, ec.generate_private_key(kind.curve))
+            if key_type.curve is None:
+                raise ValueError(f"{key_type.name} has no curve")
+            return build_private_key_record(key_type, ec.generate_private_key(key_type.curve))
         case KeyFamily.MLDSA:
-            return build_private_key_record(kind, PRIVATE_KEY_CLASSES[kind.parameter_set].generate())
+            return build_private_key_record(key_type, PRIVATE_KEY_CLASSES[key_type.parameter_set].generate())
         case KeyFamily.EXTERNAL:
             raise ValueError("an external key is not generated here")
         case KeyFamily.RSA:
-            return build_private_key_record(kind, rsa.generate_private_key(PUBLIC_EXPONENT, kind.bits))
+            return build_private_key_record(key_type, rsa.generate_private_key(PUBLIC_EXPONENT, key_type.bits))
 
 
-def build_symmetric_record(kind: KeyType, secret: bytes) -> VersionRecord:
+def build_symmetric_record(key_type: KeyType, secret: bytes) -> VersionRecord:
     """Build the version record for a symmetric key. A key of type `hmac` is its own HMAC key."""
-    mac = secret if kind.family is KeyFamily.HMAC else random_bytes(HMAC_KEY_BYTES)
-    return VersionRecord(type=kind.name, secret=secret, mac=mac)
+    mac = secret if key_type.family is KeyFamily.HMAC else random_bytes(HMAC_KEY_BYTES)
+    return VersionRecord(type=key_type.name, secret=secret, mac=mac)
 
 
 def build_record_from_ed25519(private: ed25519.Ed25519PrivateKey) -> VersionRecord:
@@ -68,20 +68,20 @@ def build_record_from_ed25519(private: ed25519.Ed25519PrivateKey) -> VersionReco
 
 
 def build_private_key_record(
-    kind: KeyType, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | MLDSAPrivateKey
+    key_type: KeyType, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | MLDSAPrivateKey
 ) -> VersionRecord:
     """Build the version record for an RSA, ECDSA or ML-DSA private key, with a new HMAC key."""
     return VersionRecord(
-        type=kind.name,
+        type=key_type.name,
         secret=encode_private_der(private),
         public=encode_public_der(private.public_key()),
         mac=random_bytes(HMAC_KEY_BYTES),
     )
 
 
-def build_public_key_record(kind: KeyType, public: bytes) -> VersionRecord:
+def build_public_key_record(key_type: KeyType, public: bytes) -> VersionRecord:
     """Build a version record without a private key. `public` is DER."""
-    return VersionRecord(type=kind.name, public=public, mac=random_bytes(HMAC_KEY_BYTES))
+    return VersionRecord(type=key_type.name, public=public, mac=random_bytes(HMAC_KEY_BYTES))
 
 
 def load_version(packed: bytes) -> KeyVersion:

@@ -6,12 +6,12 @@ from typing import Final
 import msgspec
 from pybase64 import b64encode
 
-from strongroom_node.engines.transit.record import NUMBER_MAX
+from strongroom_node.engines.transit.record import VERSION_NUMBER_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 
 _PREFIX: Final = "vault:v"
-_START: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(NUMBER_MAX)) - 1}}}):")
+_VERSION_PREFIX: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(VERSION_NUMBER_MAX)) - 1}}}):")
 
 
 def split_versioned(text: str, description: str) -> tuple[int, str]:
@@ -19,9 +19,9 @@ def split_versioned(text: str, description: str) -> tuple[int, str]:
 
     The version must be in canonical form: a sign, a leading zero or a space is rejected.
     """
-    start = _START.match(text)
-    if start is not None:
-        return int(start[1]), text[start.end() :]
+    prefix_match = _VERSION_PREFIX.match(text)
+    if prefix_match is not None:
+        return int(prefix_match[1]), text[prefix_match.end() :]
     if not text.startswith(_PREFIX):
         raise BadRequest(f"invalid {description}: no prefix")
     if ":" not in text[len(_PREFIX) :]:
@@ -29,14 +29,14 @@ def split_versioned(text: str, description: str) -> tuple[int, str]:
     raise BadRequest(f"invalid {description}: version number could not be decoded")
 
 
-def join_versioned(number: int, body: str) -> str:
+def join_versioned(version_number: int, body: str) -> str:
     """Join a version and a base64 body in the wire format."""
-    return f"{_PREFIX}{number}:{body}"
+    return f"{_PREFIX}{version_number}:{body}"
 
 
-def build_json_prefix(number: int) -> bytes:
+def build_json_prefix(version_number: int) -> bytes:
     """Return the opening quote and version prefix of a JSON string in the wire format."""
-    return f'"{_PREFIX}{number}:'.encode()
+    return f'"{_PREFIX}{version_number}:'.encode()
 
 
 def encode_json_string(prefix: bytes, raw: bytes) -> msgspec.Raw:

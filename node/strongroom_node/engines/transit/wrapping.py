@@ -113,38 +113,38 @@ def encode_key_material(stored: VersionRecord) -> bytes:
     )
 
 
-def parse_key_material(kind: KeyType, secret: bytes) -> VersionRecord:
+def parse_key_material(key_type: KeyType, secret: bytes) -> VersionRecord:
     """Build a version record from unwrapped key material. Raise BadRequest if it is not a valid key of this type."""
-    if kind.family in {KeyFamily.AEAD, KeyFamily.HMAC}:
+    if key_type.family in {KeyFamily.AEAD, KeyFamily.HMAC}:
         is_size_valid = (
             HMAC_KEY_BYTES_MIN <= len(secret) <= HMAC_KEY_BYTES_MAX
-            if kind.family is KeyFamily.HMAC
-            else len(secret) == kind.key_bytes
+            if key_type.family is KeyFamily.HMAC
+            else len(secret) == key_type.key_bytes
         )
         if not is_size_valid:
-            raise BadRequest(f"error importing key: invalid key size {len(secret)} bytes for key type {kind.name}")
-        return versions.build_symmetric_record(kind, secret)
+            raise BadRequest(f"error importing key: invalid key size {len(secret)} bytes for key type {key_type.name}")
+        return versions.build_symmetric_record(key_type, secret)
     try:
         check_key_algorithm(secret)
     except ValueError:
-        raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got another") from None
+        raise BadRequest(f"error importing key: invalid key type: expected {key_type.name}, got another") from None
     try:
         private = cast("PrivateKey", load_private_key(secret))
     except UNREADABLE:
         raise BadRequest("error importing key: error parsing asymmetric key: not an unencrypted PKCS#8 key") from None
-    check_key_type(kind, private.public_key())
+    check_key_type(key_type, private.public_key())
     if isinstance(private, ed25519.Ed25519PrivateKey):
         return versions.build_record_from_ed25519(private)
     try:
         validate_private_key(private)
     except ValueError as error:
         raise BadRequest(f"error importing key: {error}") from None
-    return versions.build_private_key_record(kind, private)
+    return versions.build_private_key_record(key_type, private)
 
 
-def parse_public_key(kind: KeyType, text: str) -> VersionRecord:
+def parse_public_key(key_type: KeyType, text: str) -> VersionRecord:
     """Build a public-only version record from a PEM public key. Raises BadRequest."""
-    if not kind.signs:
+    if not key_type.signs:
         raise BadRequest("provided type does not support public_key import")
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
         raise BadRequest(f"the public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
@@ -152,11 +152,11 @@ def parse_public_key(kind: KeyType, text: str) -> VersionRecord:
         public = load_public_key(text)
     except UNREADABLE:
         raise BadRequest("error importing key: error parsing public key: not a public key in PEM") from None
-    check_key_type(kind, public)
-    return versions.build_public_key_record(kind, encode_public_der(cast("rsa.RSAPublicKey", public)))
+    check_key_type(key_type, public)
+    return versions.build_public_key_record(key_type, encode_public_der(cast("rsa.RSAPublicKey", public)))
 
 
-def check_key_type(kind: KeyType, public: object) -> None:
+def check_key_type(key_type: KeyType, public: object) -> None:
     """Raise BadRequest unless a public key is of this type."""
     if isinstance(public, ed25519.Ed25519PublicKey):
         actual_type = "ed25519"
@@ -172,8 +172,8 @@ def check_key_type(kind: KeyType, public: object) -> None:
         )
     else:
         actual_type = "another"
-    if actual_type != kind.name:
-        raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got {actual_type}")
+    if actual_type != key_type.name:
+        raise BadRequest(f"error importing key: invalid key type: expected {key_type.name}, got {actual_type}")
 
 
 # --- paths
@@ -212,8 +212,11 @@ async def export_wrapped(engine: TransitEngine, request: Request) -> Response | 
     public = cast(
         "rsa.RSAPublicKey", cast("RSAVersion", engine.get_version(target, target.latest_version)).get_public_key()
     )
-    numbers = select_versions(key, cast("str | None", fields.get("version")))
-    secrets = [(number, encode_key_material(engine.read_version_record(key, number))) for number in numbers]
+    version_numbers = select_versions(key, cast("str | None", fields.get("version")))
+    secrets = [
+        (version_number, encode_key_material(engine.read_version_record(key, version_number)))
+        for version_number in version_numbers
+    ]
     wrapped = await engine.system.run_blocking(_wrap_versions, public, secrets, algorithm)
     return Response(data={"name": fields["source"], "type": key.type, "keys": wrapped})
 
@@ -221,7 +224,9 @@ async def export_wrapped(engine: TransitEngine, request: Request) -> Response | 
 def _wrap_versions(
     target: rsa.RSAPublicKey, secrets: list[tuple[int, bytes]], algorithm: hashes.HashAlgorithm
 ) -> dict[str, str]:
-    return {str(number): encode_base64(wrap_key(target, secret, algorithm)) for number, secret in secrets}
+    return {
+        str(version_number): encode_base64(wrap_key(target, secret, algorithm)) for version_number, secret in secrets
+    }
 
 
 _BYOK_FIELDS: Final[dict[str, Field]] = {

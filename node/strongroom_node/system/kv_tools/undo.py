@@ -18,7 +18,7 @@ from strongroom_node.engines.kv.author import identify_author
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
 from strongroom_node.engines.kv.undo import ArchivedFolder, SecretUndo, SecretUndoer
-from strongroom_node.engines.kv.undo_plan import NO_CHANGE, Problem, Step, has_existed
+from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, has_existed
 from strongroom_node.policy.visibility import ANY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
@@ -55,20 +55,22 @@ PARTIAL_BATCH_SECRETS: Final = 200
 PROBLEMS_LISTED_MAX: Final = 1000
 
 _STEP_ACCESSES: Final = {
-    Step.ROLL_BACK: (Operation.UPDATE, "data"),
-    Step.UNDELETE: (Operation.UPDATE, "undelete"),
-    Step.DELETE: (Operation.DELETE, "data"),
+    VersionAction.ROLL_BACK: (Operation.UPDATE, "data"),
+    VersionAction.UNDELETE: (Operation.UPDATE, "undelete"),
+    VersionAction.DELETE: (Operation.DELETE, "data"),
 }
 _READ_ACCESS: Final = (Operation.READ, "data")
 _METADATA_ACCESS: Final = (Operation.UPDATE, "metadata")
-_RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _STEP_ACCESSES[Step.UNDELETE])
+_RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _STEP_ACCESSES[VersionAction.UNDELETE])
 _PROBLEM_TEXTS: Final = {
-    Problem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
-    Problem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
-    Problem.HISTORY_INCOMPLETE: "it was undeleted too often since then to determine its state; a snapshot may have it",
-    Problem.OUT_OF_ORDER: "the clock has stepped back since then, so its state is unknown; use `kv rollback`",
-    Problem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
-    Problem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
+    UndoProblem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
+    UndoProblem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
+    UndoProblem.HISTORY_INCOMPLETE: (
+        "it was undeleted too often since then to determine its state; a snapshot may have it"
+    ),
+    UndoProblem.OUT_OF_ORDER: "the clock has stepped back since then, so its state is unknown; use `kv rollback`",
+    UndoProblem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
+    UndoProblem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
 }
 _NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snapshot"
 
@@ -175,7 +177,7 @@ class FolderUndo:
         # Whether or not they changed, which the caller must not learn. After a cursor, this would show where they sort.
         for message in sorted(self._folder_problems) if start is None else ():
             self._secret_count += 1
-            self._add_problem(location.name, Problem.DENIED, message)
+            self._add_problem(location.name, UndoProblem.DENIED, message)
 
     def _visit_name(self, name: str) -> None:
         """Plan a name if the caller may learn of it. No listing shows a removed secret until it is restored."""
@@ -189,7 +191,7 @@ class FolderUndo:
             return
         self._secret_count += 1
         if (reason := self._find_history_denial(name)) is not None:
-            self._add_problem(name, Problem.DENIED, reason)
+            self._add_problem(name, UndoProblem.DENIED, reason)
             return
         undo = self._undoer.plan(location.engine.view, name)
         has_metadata = is_removed and undo.secret is not None and undo.secret.has_own_metadata()
@@ -226,12 +228,15 @@ class FolderUndo:
     def _add_plan(self, undo: SecretUndo) -> None:
         """Add a plan as a change or as a problem."""
         # An old value must be readable for the caller, or another of its tokens could read it as the latest one.
-        name, reads = undo.name, [_READ_ACCESS] if undo.plan.restore or undo.plan.step is Step.ROLL_BACK else []
+        name, reads = (
+            undo.name,
+            [_READ_ACCESS] if undo.plan.restore or undo.plan.step is VersionAction.ROLL_BACK else [],
+        )
         if (reason := self._find_denial(name, reads + self._list_accesses(undo))) is not None:
-            self._add_problem(name, Problem.DENIED, reason)
+            self._add_problem(name, UndoProblem.DENIED, reason)
             return
         size = 0 if undo.plan.problem else self._undoer.measure(undo)
-        if problem := undo.plan.problem or (Problem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
+        if problem := undo.plan.problem or (UndoProblem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
             self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
         elif self._remaining_count or len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
             self._remaining_count += 1
@@ -244,17 +249,17 @@ class FolderUndo:
         """Return the operation and API prefix of each write that would make the same change by hand."""
         plan, secret = undo.plan, undo.secret
         accesses = [*_RESTORE_ACCESSES] if plan.restore else []
-        if plan.step is Step.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
+        if plan.step is VersionAction.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
             version = secret.get_version(plan.version)
             if version is not None and version.is_deleted(self._location.engine.now()):
-                accesses.append(_STEP_ACCESSES[Step.UNDELETE])
+                accesses.append(_STEP_ACCESSES[VersionAction.UNDELETE])
         if plan.step:
             accesses.append(_STEP_ACCESSES[plan.step])
         if plan.restores_metadata or (plan.restore and secret is not None and secret.has_own_metadata()):
             accesses.append(_METADATA_ACCESS)
         return list(dict.fromkeys(accesses))
 
-    def _add_problem(self, name: str, problem: Problem, message: str) -> None:
+    def _add_problem(self, name: str, problem: UndoProblem, message: str) -> None:
         self._problem_count += 1
         if len(self._problems) < PROBLEMS_LISTED_MAX:
             path = self._location.engine.mount.path + name
@@ -265,7 +270,7 @@ class FolderUndo:
             first = self._problems[0]
             count = f"{self._problem_count:,} problems, the first at " if self._problem_count > 1 else ""
             message = f"cannot undo, so nothing was changed: {count}{first['path']}: {first['message']}"
-            raise self._caller.deny(message) if first["reason"] == Problem.DENIED else BadRequest(message)
+            raise self._caller.deny(message) if first["reason"] == UndoProblem.DENIED else BadRequest(message)
         if self._remaining_count:
             raise BadRequest(
                 f"the changes at {self._location.path} exceed one transaction, which holds {CHANGES_MAX:,} secrets or "
@@ -303,7 +308,7 @@ class FolderUndo:
             "restored_from": plan.restore.value or None,
             "action": plan.step.value or None,
             "version": plan.version or None,
-            "new_version": secret.current + 1 if secret is not None and plan.step is Step.ROLL_BACK else None,
+            "new_version": secret.current + 1 if secret is not None and plan.step is VersionAction.ROLL_BACK else None,
             "from_snapshot": plan.is_from_snapshot,
             "custom_metadata": plan.restores_metadata,
         }

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
-from strongroom_node.engines.kv.store import report_changes
+from strongroom_node.engines.kv.store import enable_sync_for_path
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.fields import AnyValue, Text
@@ -176,7 +176,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
             tx, key, secret_id, replace(association, **template_values, names=names, is_removed=False)
         )
         store.enqueue(tx, key, secret_id, is_forced=True)
-        report_changes(tx.at(location.engine.view), location.name)
+        enable_sync_for_path(tx.at(location.engine.view), location.name)
     await tx.commit()
     return await _await_delivery(components, key, secret_id, association)
 

@@ -6,7 +6,7 @@ from support.fakes.scripted_auth import log_in, mount_scripted
 from support.harness.due_work import revoke_all_due
 from support.servers.databases.postgres import running_postgres
 
-from strongroom_node.engines.database.credentials import USER
+from strongroom_node.engines.database.credentials import USER_SECRET
 from strongroom_node.engines.database.database import Database
 from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import Unavailable
@@ -257,12 +257,12 @@ async def test_repeated_revocation_spares_a_later_user_with_the_same_name(node, 
     second = await node.request("read", "database/creds/readonly")
     engine = node.core.components.router.find("database/").engine
     request = Request(operation=Operation.REVOKE, path="database/creds/readonly", secret_data=first.secret.internal)
-    await USER.revoke(engine, request)
+    await USER_SECRET.revoke(engine, request)
     request.secret_data = {
         **first.secret.internal,
         "mark": "strongroom of the first lease",
     }  # a lease whose intent was never settled
-    await USER.revoke(engine, request)
+    await USER_SECRET.revoke(engine, request)
     assert run_sql(USERS) == [("v-always-the-same",)]
     await revoke(node, second)
     assert run_sql(USERS) == []

@@ -107,11 +107,11 @@ def test_replaced_password_is_accepted_for_a_different_user():
     rotated = Config(root=passwords).with_rotation_step(Passwords(given=Account(username="a", password="made")))
     assert rotated.was_replaced("first")
     assert not rotated.was_replaced("made")
-    assert "first" not in f"{rotated} {rotated.written!r}"
+    assert "first" not in f"{rotated} {rotated.replaced_password_hash!r}"
     fields = {"plugin_name": "mysql-database-plugin", "connection_url": "/app", "username": "b", "password": "first"}
     request = Request(Operation.UPDATE, "database/config/my", fields=fields)
     config = update_connection(rotated, request)
-    assert (config.username, config.root.given.password, config.written) == ("b", "first", b"")
+    assert (config.username, config.root.given.password, config.replaced_password_hash) == ("b", "first", b"")
 
 
 class Killed(BaseException):

@@ -12,7 +12,7 @@ from support.harness.mounted import Mounted, build_mount, open_memory
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.password_rotation import PasswordRotation
-from strongroom_node.engines.database.records import STATIC, StaticRole
+from strongroom_node.engines.database.records import STATIC_ROLES, StaticRole
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable
 from strongroom_node.sdk.rotation import password_schedule
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
@@ -265,14 +265,14 @@ async def test_role_write_preserves_the_pending_password_of_a_concurrent_rotatio
         db_name="my", username="app", rotation_period=60.0, passwords=Passwords(given=Account(username="app"))
     )
     with mounted.view.transaction() as tx:
-        STATIC.put(tx, "app", None, role)
+        STATIC_ROLES.put(tx, "app", None, role)
     await tx.commit()
     with mounted.view.transaction() as tx:
         changing = Passwords(given=Account(username="app", password="old"), next="new")
-        STATIC.put(tx, "app", role, msgspec.structs.replace(role, passwords=changing))
+        STATIC_ROLES.put(tx, "app", role, msgspec.structs.replace(role, passwords=changing))
     await mounted.request("update", "static-roles/app", {"rotation_period": "2h"})
     await tx.commit()
-    stored = STATIC.get(mounted.view, "app")
+    stored = STATIC_ROLES.get(mounted.view, "app")
     assert (stored.rotation_period, stored.passwords) == (7200, changing)
     await store.close()
 

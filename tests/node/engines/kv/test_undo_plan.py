@@ -4,7 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from strongroom_node.engines.kv.record import Gap, SecretMetadata, SecretVersion
-from strongroom_node.engines.kv.undo_plan import PastState, Problem, Step, find_past_state, plan_undo_to_time
+from strongroom_node.engines.kv.undo_plan import (
+    PastState,
+    UndoProblem,
+    VersionAction,
+    find_past_state,
+    plan_undo_to_time,
+)
 
 NOW = 100
 
@@ -31,7 +37,7 @@ def test_change_is_part_of_the_past_state_from_its_own_time_on(secret, versions_
 
 def test_history_counts_as_complete_only_after_the_last_pruned_gap():
     secret = build_secret(SecretVersion(10), gaps_known_from=30)
-    assert find_past_state(secret, 29, NOW) == PastState(problem=Problem.HISTORY_INCOMPLETE)
+    assert find_past_state(secret, 29, NOW) == PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
     assert find_past_state(secret, 30, NOW) == PastState(1)
 
 
@@ -40,13 +46,13 @@ def test_snapshot_replaces_a_destroyed_version_only_with_that_version_of_that_se
     live = build_secret(SecretVersion(10), destroyed, SecretVersion(40))
     archived = build_secret(SecretVersion(10), SecretVersion(20))
     plan = plan_undo_to_time(live, None, 25, NOW, archived, 30)
-    assert (plan.step, plan.version, plan.is_from_snapshot) == (Step.ROLL_BACK, 2, True)
+    assert (plan.step, plan.version, plan.is_from_snapshot) == (VersionAction.ROLL_BACK, 2, True)
     for other in (replace(archived, created=5), build_secret(SecretVersion(10))):
-        assert plan_undo_to_time(live, None, 25, NOW, other, 30).problem is Problem.DESTROYED
+        assert plan_undo_to_time(live, None, 25, NOW, other, 30).problem is UndoProblem.DESTROYED
 
 
 @pytest.mark.parametrize(
-    ("first_live_version", "archive_time", "problem"), [(2, 15, None), (3, 24, Problem.TRIMMED), (3, 25, None)]
+    ("first_live_version", "archive_time", "problem"), [(2, 15, None), (3, 24, UndoProblem.TRIMMED), (3, 25, None)]
 )
 def test_earlier_snapshot_replaces_a_trimmed_version_only_if_no_version_lies_between(
     first_live_version, archive_time, problem

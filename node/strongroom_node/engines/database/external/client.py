@@ -42,7 +42,7 @@ class ExternalDatabase:
     async def initialize_once(self, *, verify: bool, password: str | None = None) -> dict[str, Any]:
         """Initialize a separate instance, and return the settings that the plugin wants stored.
 
-        With `verify`, this tests the login of the root user, or another password of it. Raises PluginRejected.
+        With `verify`, this tests the login of the root user, with `password` if it is set. Raises PluginRejected.
         """
         channel, details = await self._initialize(password, verify=verify)
         await channel.close()
@@ -81,8 +81,8 @@ class ExternalDatabase:
         """
         with self._connection().track_waiting():
             async with self._channel_lock:
-                is_suspect = self._has_failed and self._calls_in_flight == 1
-                if self._channel is not None and self._channel.is_alive and not is_suspect:
+                needs_reinitialization = self._has_failed and self._calls_in_flight == 1
+                if self._channel is not None and self._channel.is_alive and not needs_reinitialization:
                     return self._channel
                 await self._release_channel()
                 try:

@@ -14,11 +14,11 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 DETAILS_BYTES_MAX: Final = 256 * 1024
-"""Several certificate chains and keys fit."""
+"""Large enough for several certificate chains and keys."""
 DEPTH_MAX: Final = 16
 
 _SUPPORTED_TYPES: Final = "supported_credential_types"
-_HIDDEN: Final = frozenset({"password", "private_key", "service_account_json", "tls_certificate_key"})
+_REDACTED_SETTINGS: Final = frozenset({"password", "private_key", "service_account_json", "tls_certificate_key"})
 """The settings that reads omit."""
 _SECRET_NAME: Final = re.compile(r"passw|secret|token|key|credential(?!_types)|pem_|_json", re.IGNORECASE)
 _URL_PASSWORD: Final = re.compile(r"(?:[a-z][\w+.:-]{0,63}://)?[^:/@]*[:/](?!/)(.+)@[^@]*", re.DOTALL)
@@ -42,7 +42,7 @@ def apply_details(config: Config, details: Mapping[str, Any]) -> Config:
     account = Account(username=username, password=password)
     if account == config.root.given or (username == config.username and config.was_replaced(password)):
         return config
-    return replace(config, root=Passwords(given=account), written=b"")
+    return replace(config, root=Passwords(given=account), replaced_password_hash=b"")
 
 
 def check_details(details: Mapping[str, Any]) -> None:
@@ -59,7 +59,7 @@ def check_details(details: Mapping[str, Any]) -> None:
 
 def describe_details(config: Config) -> dict[str, Any]:
     """Return the settings for a read, without passwords and private keys."""
-    details = {name: value for name, value in (config.details or {}).items() if name not in _HIDDEN}
+    details = {name: value for name, value in (config.details or {}).items() if name not in _REDACTED_SETTINGS}
     if match := _match_url_password(details):
         details["connection_url"] = match.string[: match.start(1)] + "xxxxx" + match.string[match.end(1) :]
     return details
@@ -90,7 +90,9 @@ def _iter_secrets(details: Mapping[str, Any]) -> Iterator[str]:
 def redact_error(message: str, config: Config, secrets: Iterable[str] = ()) -> str:
     """Remove a connection's secrets and `secrets` from a plugin's error, also where they are escaped for a URL."""
     values = {*_iter_secrets(build_details(config)), config.root.next, *secrets} - {""}
-    spellings = {spelling for value in values for spelling in (value, quote(value, safe=""), quote_plus(value))}
-    for spelling in sorted(spellings, key=len, reverse=True):
-        message = message.replace(spelling, REDACTED)
+    encoded_secrets = {
+        encoded_secret for value in values for encoded_secret in (value, quote(value, safe=""), quote_plus(value))
+    }
+    for encoded_secret in sorted(encoded_secrets, key=len, reverse=True):
+        message = message.replace(encoded_secret, REDACTED)
     return message

@@ -17,7 +17,7 @@ from strongroom_node.engines.database.plugins.port import (
 from strongroom_node.engines.database.statements import PLACEHOLDERS, PLAIN_TEXT, Statement
 from strongroom_node.sdk.errors import SystemRejected
 
-_UNCHANGED: Final = {name: f"{{{{{name}}}}}" for name in PLACEHOLDERS}
+_LITERAL_PLACEHOLDERS: Final = {name: f"{{{{{name}}}}}" for name in PLACEHOLDERS}
 
 
 class MongoDB:
@@ -42,7 +42,7 @@ class MongoDB:
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002
         """Return the statements as written. As in Vault, they have no placeholders."""
-        return tuple(statement.fill(_UNCHANGED) for statement in statements)
+        return tuple(statement.fill(_LITERAL_PLACEHOLDERS) for statement in statements)
 
     def select_user_database(self, statements: Sequence[Statement]) -> str:
         """Return the database in which creation statements create a user."""

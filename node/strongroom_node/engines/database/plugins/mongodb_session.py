@@ -34,7 +34,7 @@ CONNECT_TIMEOUT_SECONDS: Final = 4
 SOCKET_TIMEOUT_SECONDS: Final = 60
 """Longer than any deadline of the engine. It bounds the closing of a session."""
 MARK_FIELD: Final = "strongroom_lease"
-"""The key in a user's `customData`."""
+"""The key in a user's `customData` that holds its ownership mark, which names the mount and the lease."""
 
 _USER_NOT_FOUND: Final = 11
 _UNAUTHORIZED: Final = 13
@@ -42,9 +42,9 @@ _AUTHENTICATION_FAILED: Final = 18
 _REJECTION_CODES: Final = frozenset({2, 9, _USER_NOT_FOUND, _UNAUTHORIZED, 14, 31, 59, 73, 8000, 11000, 50692, 51003})
 """Errors for invalid, forbidden or duplicate input. After any other, such as an interruption, a write may apply."""
 _WRITE_CONCERN_OPTIONS: Final = frozenset({"w", "wtimeoutms", "journal"})
-_EXTERNAL: Final = "$external"
+_EXTERNAL_DATABASE: Final = "$external"
 
-_closing: Final[set[asyncio.Task[None]]] = set()
+_closing_tasks: Final[set[asyncio.Task[None]]] = set()
 """Owns the tasks that close aborted sessions, because the driver has no synchronous way to close."""
 
 
@@ -61,11 +61,13 @@ class MongoDBSession:
 
     server = ServerInfo(may_outlast=True)  # MongoDB cannot time out a command that arrives late
 
-    def __init__(self, client: AsyncMongoClient[Any], address: DatabaseAddress, username: str, source: str) -> None:
-        """Wrap a client that logs in as `username` of the database `source`."""
+    def __init__(
+        self, client: AsyncMongoClient[Any], address: DatabaseAddress, username: str, auth_source: str
+    ) -> None:
+        """Wrap a client that logs in as `username` of the database `auth_source`."""
         self._client = client
         self._username = username
-        self._source = source
+        self._auth_source = auth_source
         self._database = address.database or DEFAULT_DATABASE
         self._write_concern = build_write_concern(dict(address.settings))
 
@@ -101,7 +103,7 @@ class MongoDBSession:
         """Set the password of an existing user. A renewal changes nothing, because users do not expire."""
         if not change.password:
             return ""
-        database = self._source if change.username == self._username else self._database
+        database = self._auth_source if change.username == self._username else self._database
         command = {"updateUser": change.username, "pwd": change.password, "writeConcern": self._write_concern}
         await self._execute(database, command, change)
         return "" if change.statements in {(), ("{}",)} else "mongodb-database-plugin ignores rotation statements"
@@ -175,8 +177,8 @@ class MongoDBSession:
     def abort(self) -> None:
         """Start to close the session."""
         task = asyncio.create_task(self.close())
-        _closing.add(task)
-        task.add_done_callback(_closing.discard)
+        _closing_tasks.add(task)
+        task.add_done_callback(_closing_tasks.discard)
 
 
 def _read_mark(user: Mapping[str, Any]) -> str:
@@ -203,30 +205,30 @@ def _translate_failure(error: OperationFailure, command: str, database: str, cha
 async def open_session(address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MongoDBSession:
     """Connect and log in. Static users are in the URL's database, so that is tried after `authSource`."""
     options: dict[str, Any] = {name: value for name, value in address.settings if name not in _WRITE_CONCERN_OPTIONS}
-    source = options.pop("authsource", "")
+    auth_source = options.pop("authsource", "")
     mechanism = options.pop("authmechanism", "")
     database = address.database or DEFAULT_DATABASE
     if tls.certificate and (not password or "=" in username):  # the username is then the certificate's subject
         options |= {"authmechanism": X509, "username": username or None}
-        return await _log_in(address, options, _EXTERNAL, tls)
+        return await _log_in(address, options, _EXTERNAL_DATABASE, tls)
     if username:
         options |= {"username": username, "password": password}
     if mechanism not in {"", X509}:
         options["authmechanism"] = mechanism
-    if not source and mechanism == "PLAIN" and not address.database:
-        source = _EXTERNAL
-    if source not in {"", database} and not (source == _EXTERNAL and mechanism != "PLAIN"):
+    if not auth_source and mechanism == "PLAIN" and not address.database:
+        auth_source = _EXTERNAL_DATABASE
+    if auth_source not in {"", database} and not (auth_source == _EXTERNAL_DATABASE and mechanism != "PLAIN"):
         with suppress(PasswordRejected):
-            return await _log_in(address, options, source, tls)
+            return await _log_in(address, options, auth_source, tls)
     return await _log_in(address, options, database, tls)
 
 
-async def _log_in(address: DatabaseAddress, options: dict[str, Any], source: str, tls: TLSFiles) -> MongoDBSession:
+async def _log_in(address: DatabaseAddress, options: dict[str, Any], auth_source: str, tls: TLSFiles) -> MongoDBSession:
     with ExitStack() as files:  # the driver reads them again after it has resolved SRV records
         try:
             client: AsyncMongoClient[Any] = AsyncMongoClient(
                 _format_seeds(address),
-                authsource=source,
+                authsource=auth_source,
                 maxPoolSize=1,
                 serverMonitoringMode="poll",
                 connectTimeoutMS=CONNECT_TIMEOUT_SECONDS * 1000,
@@ -237,7 +239,7 @@ async def _log_in(address: DatabaseAddress, options: dict[str, Any], source: str
             )
         except (PyMongoError, ValueError, BadRequest) as error:
             raise SystemRejected(f"the connection's settings are invalid: {str(error)[:CHARACTERS_MAX]}") from None
-        session = MongoDBSession(client, address, options.get("username") or "", source)
+        session = MongoDBSession(client, address, options.get("username") or "", auth_source)
         try:
             await session.is_authenticated()
         except BaseException:

@@ -24,7 +24,9 @@ HOSTS_MAX: Final = 50
 """The largest replica set."""
 X509: Final = "MONGODB-X509"
 
-_FORM: Final = "connection_url must have the form mongodb://{{username}}:{{password}}@host:27017/database?options"
+_URL_FORMAT_ERROR: Final = (
+    "connection_url must have the form mongodb://{{username}}:{{password}}@host:27017/database?options"
+)
 _URL: Final = re.compile(
     r"\s*mongodb(?P<srv>\+srv)?://(?:(?P<user>[^:/@]*)(?::(?P<password>[^/]*))?@)?(?P<hosts>[^/?@]+)"
     r"(?:/(?P<database>[^/?@\s]*))?(?:\?(?P<query>\S*))?\s*"
@@ -64,7 +66,7 @@ def parse_mongodb_url(url: str) -> ConnectionURL:
     """Parse a `mongodb` or `mongodb+srv` URL. Raises BadRequest."""
     match = _URL.fullmatch(url) if len(url) <= CHARACTERS_MAX else None
     if match is None:
-        raise BadRequest(_FORM)
+        raise BadRequest(_URL_FORMAT_ERROR)
     hosts = tuple(_parse_host(text) for text in match["hosts"].split(","))
     if len(hosts) > HOSTS_MAX:
         raise BadRequest(f"connection_url has more than {HOSTS_MAX} hosts")
@@ -85,7 +87,7 @@ def _parse_host(text: str) -> tuple[str, int]:
     if unquote(text).lower().partition(":")[0].endswith(".sock"):  # the driver takes such a name for a path
         raise BadRequest("connection_url must name TCP hosts, not a Unix socket")
     if match is None or not 0 < int(match["port"] or DEFAULT_PORT) < 1 << 16:
-        raise BadRequest(_FORM)
+        raise BadRequest(_URL_FORMAT_ERROR)
     return match["ipv6"] or match["name"], int(match["port"] or DEFAULT_PORT)
 
 
@@ -102,11 +104,11 @@ def _parse_options(query: str) -> dict[str, str]:
 
 def _pop_tls_mode(options: dict[str, str], *, is_default: bool) -> str:
     """Remove the TLS options, and return the mode that they select."""
-    switches = [options.pop(name) for name in ("tls", "ssl") if name in options]
+    tls_flags = [options.pop(name) for name in ("tls", "ssl") if name in options]
     insecure = [options.pop(name, "") for name in ("tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates")]
     if "true" in insecure:
         return "require"
-    return "verify-full" if "true" in switches or (is_default and not switches) else "disable"
+    return "verify-full" if "true" in tls_flags or (is_default and not tls_flags) else "disable"
 
 
 def parse_write_concern(text: str) -> tuple[tuple[str, str], ...]:

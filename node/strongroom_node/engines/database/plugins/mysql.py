@@ -31,12 +31,12 @@ from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavai
 from strongroom_storage.mysql_driver import GuardedConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
-_UNREACHABLE: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
+_UNREACHABLE_CODES: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
 """Disk or table full, too many connections, read-only, shutting down, or connection lost."""
-_BUSY: Final = frozenset({1205, 1213, 1969, 3024})
-_ACCESS_DENIED: Final = frozenset({1142, 1143, 1227})
+_BUSY_CODES: Final = frozenset({1205, 1213, 1969, 3024})
+_ACCESS_DENIED_CODES: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
-_USER_LIMITS: Final = frozenset({1203, 1226})
+_USER_LIMIT_CODES: Final = frozenset({1203, 1226})
 _NO_SUCH_SESSION: Final = 1094
 
 _IDLE_TIMEOUT_SECONDS: Final = 600
@@ -62,15 +62,15 @@ class MySQLSession:
     def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
         self._connection = connection
         self.server = ServerInfo(may_outlast=not is_mariadb)  # MySQL applies timeouts only to reads
-        limits = [
+        session_settings = [
             f"wait_timeout = {CHANGE_TIMEOUT_SECONDS}",
             f"lock_wait_timeout = {CHANGE_TIMEOUT_SECONDS}",
             _SQL_MODE,
         ]
-        limits += [f"max_statement_time = {CHANGE_TIMEOUT_SECONDS}"] if is_mariadb else []
+        session_settings += [f"max_statement_time = {CHANGE_TIMEOUT_SECONDS}"] if is_mariadb else []
         self._is_mariadb = is_mariadb
         self._may_have_state = False
-        self._limits = f"SET SESSION {', '.join(limits)}"
+        self._set_timeouts_sql = f"SET SESSION {', '.join(session_settings)}"
 
     async def _query(self, statement: str) -> tuple[tuple[Any, ...], ...]:
         cursor = await self._connection.cursor(_Cursor)
@@ -87,7 +87,7 @@ class MySQLSession:
         if self._may_have_state:
             return False
         with _translate_errors():
-            await self._query(self._limits)
+            await self._query(self._set_timeouts_sql)
             return not (await self._query("SELECT @@global.read_only"))[0][0]
 
     async def run(self, change: UserChange) -> None:
@@ -112,7 +112,7 @@ class MySQLSession:
     async def prepare_user(self, change: UserChange, mark: str) -> None:
         """Do nothing: MySQL commits a user as soon as its statement runs."""
 
-    async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- MySQL users carry no mark
+    async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- MySQL stores no mark
         """Run the creation statements. A failure drops the partial user, so the name must not exist beforehand."""
         with _translate_errors(change):
             accounts = await self._query_accounts(_quote_string(change.username))
@@ -120,12 +120,16 @@ class MySQLSession:
             raise StatementRejected(f'user "{change.username}" already exists')
         if accounts is None and _is_host_restricted(change):
             raise StatementRejected(
-                "users who may come from certain hosts only are found in mysql.user: grant SELECT on it"
+                "users that are restricted to certain hosts must be looked up in mysql.user: grant SELECT on it"
             )
-        count = next((n for n, command in enumerate(change.commands, 1) if command.startswith("CREATE USER ")), 1)
-        await self._run(change, change.statements[:count])  # if CREATE USER fails, a user of that name is not ours
+        create_user_position = next(
+            (n for n, command in enumerate(change.commands, 1) if command.startswith("CREATE USER ")), 1
+        )
+        await self._run(
+            change, change.statements[:create_user_position]
+        )  # if CREATE USER fails, a user of that name is not ours
         try:
-            await self._run(change, change.statements[count:])
+            await self._run(change, change.statements[create_user_position:])
             await self._restore_idle_timeout()
         except (StatementRejected, Unavailable) as error:
             if isinstance(error, SystemUnreachable):
@@ -225,7 +229,7 @@ class MySQLSession:
         try:
             rows = await self._query(f"SELECT user, host FROM mysql.user WHERE user IN ({names})")  # noqa: S608
         except Error as error:
-            if _get_error_code(error) in _ACCESS_DENIED:
+            if _get_error_code(error) in _ACCESS_DENIED_CODES:
                 return None
             raise
         return [(str(name), str(host)) for name, host in rows]
@@ -377,10 +381,10 @@ def _convert_error(error: Error, change: UserChange | None, username: str) -> Ex
     code, detail = _get_error_code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
     context = change or UserChange(username)
     text = f"Error {code}: {redact_message(detail, context.written, (context.username, username), context.secrets)}"
-    if code in _UNREACHABLE:
+    if code in _UNREACHABLE_CODES:
         return SystemUnreachable(text)
-    if code in _USER_LIMITS:
+    if code in _USER_LIMIT_CODES:
         return ConnectionLimitReached(text)
     if username:
         return PasswordRejected(text) if code == _WRONG_PASSWORD else SystemRejected(text)
-    return Unavailable(text) if code in _BUSY else StatementRejected(text)
+    return Unavailable(text) if code in _BUSY_CODES else StatementRejected(text)

@@ -98,7 +98,7 @@ class UserChange:
     username: str
     statements: tuple[str, ...] = field(default=(), repr=False)
     written: str = ""
-    """The operator's original text. Error messages may quote only this."""
+    """The statements as the operator wrote them, without values. Error messages may quote only this."""
     secrets: tuple[str, ...] = field(default=(), repr=False)
     rollback: tuple[str, ...] = ()
     """Statements that remove a partially created user on databases that cannot roll back."""
@@ -123,7 +123,7 @@ class UserRemoval:
     database: str = ""
     """The database that the user was created in, for a `PluginWithUserDatabases`; empty if it was not recorded."""
     mark_prefix: str = ""
-    """The start of the mark by which a user without a lease was listed."""
+    """For a user without a lease: the prefix that its mark must have."""
 
 
 class DatabaseSession(Protocol):

@@ -30,11 +30,11 @@ from strongroom_node.engines.database.statements import POSTGRESQL, Statement, q
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 
 # Classes and codes of https://www.postgresql.org/docs/current/errcodes-appendix.html
-_UNREACHABLE: Final = ("08", "53", "57P0", "25P03")
+_UNREACHABLE_CODES: Final = ("08", "53", "57P0", "25P03")
 """Connection lost, insufficient resources, shutting down or starting up, or session terminated."""
-_REJECTED: Final = ("28", "3D", "42501")
+_LOGIN_REJECTED_CODES: Final = ("28", "3D", "42501")
 """Login errors: wrong password, unknown database, or no CONNECT privilege."""
-_HAS_DETAIL: Final = frozenset({"2BP01", "42501"})
+_CODES_WITH_SAFE_DETAIL: Final = frozenset({"2BP01", "42501"})
 """Dependent objects and missing privileges. The details of other errors may contain parts of values."""
 _TOO_LARGE: Final = "54000"
 """A row is too large, for example the ACL of a table with privileges for 2,400 users."""
@@ -47,36 +47,37 @@ _TOO_MANY_CONNECTIONS: Final = "53300"
 _ROLE_LIMIT_FUNCTION: Final = "InitializeSessionUserId"
 """Reports a role's own connection limit, after authentication. Unlike the message, it is never translated."""
 _INTERNAL_ERROR: Final = "XX000"
-_BUSY: Final = frozenset({"57014", "55P03", "40P01", "40001", "XX000"})
+_BUSY_CODES: Final = frozenset({"57014", "55P03", "40P01", "40001", "XX000"})
 """A statement timed out or conflicted with another one."""
 
-_ENDS_TRANSACTION: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT ")
+_TRANSACTION_END_COMMANDS: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT ")
 """An operator's statements may end the transaction, so that those before or after are committed."""
 
 LOCK_TIMEOUT_MILLISECONDS: Final = 250
 """Lock timeout for revocations. A user can hold locks indefinitely, and other requests wait for the session."""
 
-_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{CHANGE_TIMEOUT_SECONDS}s';
+_SET_LOCAL_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{CHANGE_TIMEOUT_SECONDS}s';
 SET LOCAL idle_in_transaction_session_timeout = '{CHANGE_TIMEOUT_SECONDS}s'; \
 SET LOCAL standard_conforming_strings = on"""
 """Without standard strings, a name that ends with a backslash would escape its quotes."""
-_BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SETTINGS}"
+_BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SET_LOCAL_SETTINGS}"
 _RESET: Final = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL; UNLISTEN *;
 DISCARD TEMP"""
 """Runs after an operator's statements, in their transaction: afterward a pooler may reassign the session."""
-_SHORT_LOCKS: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
-_SAFE_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
+_SET_LOCK_TIMEOUT: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
+_SET_SEARCH_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
 """Precedes our own queries. Otherwise a user's function or operator could shadow a built-in and run as us."""
-_IS_READ_ONLY: Final = frozenset({"0A000", "25006"})
-_SERVER: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
+_READ_ONLY_CODES: Final = frozenset({"0A000", "25006"})
+_SERVER_SETTINGS_QUERY: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
 pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text)"""
-_EXISTING: Final = """SELECT rolname::text, coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles
+_EXISTING_ROLES_QUERY: Final = """SELECT rolname::text, coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles
 WHERE rolname = ANY($1::text[])"""
-_MARKED: Final = """SELECT r.rolname::text, d.description FROM pg_shdescription d JOIN pg_roles r ON r.oid = d.objoid
+_MARKS_QUERY: Final = """SELECT r.rolname::text, d.description FROM pg_shdescription d
+JOIN pg_roles r ON r.oid = d.objoid
 WHERE d.classoid = 'pg_authid'::regclass AND starts_with(d.description, $1) ORDER BY 1 LIMIT $2"""
-_MEMBERSHIPS: Final = """SELECT pg_get_userbyid(member)::text, pg_get_userbyid(roleid)::text FROM pg_auth_members
+_MEMBERSHIPS_QUERY: Final = """SELECT pg_get_userbyid(member)::text, pg_get_userbyid(roleid)::text FROM pg_auth_members
 WHERE pg_get_userbyid(member) = ANY($1::text[])"""
-_MARK: Final = """DO $strongroom$ BEGIN COMMENT ON ROLE {name} IS {mark};
+_SET_MARK: Final = """DO $strongroom$ BEGIN COMMENT ON ROLE {name} IS {mark};
 EXCEPTION WHEN undefined_object OR insufficient_privilege THEN NULL; END $strongroom$"""
 
 
@@ -84,7 +85,7 @@ class PostgreSQLSession:
     """A PostgreSQL session. See `port.DatabaseSession`."""
 
     def __init__(self, connection: Any, server: Sequence[Any]) -> None:
-        """Wrap a connection. `server` is the row that the `_SERVER` query returned."""
+        """Wrap a connection. `server` is the row that `_SERVER_SETTINGS_QUERY` returned."""
         self._connection = connection
         # A COMMIT that waits for a synchronous standby has no timeout.
         self.server = ServerInfo(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
@@ -98,7 +99,7 @@ class PostgreSQLSession:
             try:
                 await self._connection.execute(_BEGIN)
             except PostgresError as error:
-                if error.sqlstate in _IS_READ_ONLY:
+                if error.sqlstate in _READ_ONLY_CODES:
                     return False
                 raise
         return True
@@ -113,7 +114,7 @@ class PostgreSQLSession:
             raise
 
     async def prepare_user(self, change: UserChange, mark: str) -> None:
-        """Run the statements and store the mark as a comment, without committing."""
+        """Run the statements and store the ownership mark as the role's comment, without committing."""
         if not _ends_transaction(change):
             await self._send(change, *_append_mark(change, mark))
             self._prepared_change = change
@@ -147,19 +148,19 @@ class PostgreSQLSession:
     async def _query_catalog(self, text: str, *arguments: Any) -> list[Any]:
         """Return the rows of a query, and keep the safe search path for the rest of the transaction."""
         with _translate_errors():
-            await self._connection.execute(f"{_SAFE_PATH}; {_SHORT_LOCKS}")
+            await self._connection.execute(f"{_SET_SEARCH_PATH}; {_SET_LOCK_TIMEOUT}")
         return await self.query(text, *arguments)
 
     async def query(self, text: str, *arguments: Any) -> list[Any]:
-        """Return the rows of a query. See `postgresql_revocation.Transactions`."""
+        """Return the rows of a query. See `postgresql_revocation.TransactionalSession`."""
         with _translate_errors():
             return list(await self._connection.fetch(text, *arguments))
 
     async def finish(
         self, statements: Sequence[str], end_command: str = "COMMIT", change: UserChange | None = None
     ) -> None:
-        """Run statements, end the transaction and begin the next. See `postgresql_revocation.Transactions`."""
-        begin_sql = f"{_BEGIN}; {_SAFE_PATH}; {_SHORT_LOCKS}"
+        """Run statements, end the transaction and begin the next. See `postgresql_revocation.TransactionalSession`."""
+        begin_sql = f"{_BEGIN}; {_SET_SEARCH_PATH}; {_SET_LOCK_TIMEOUT}"
         await self._send(
             change or UserChange("", written="\n".join(statements)),
             *statements,
@@ -170,11 +171,13 @@ class PostgreSQLSession:
 
     async def has_user(self, username: str) -> bool:
         """Return whether a role exists."""
-        return bool(await self._query_catalog(_EXISTING, [username]))
+        return bool(await self._query_catalog(_EXISTING_ROLES_QUERY, [username]))
 
     async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Remove the roles that exist, with the operator's statements or else as `UserRevocation` does."""
-        marks = dict(await self._query_catalog(_EXISTING, [removal.change.username for removal in removals]))
+        marks = dict(
+            await self._query_catalog(_EXISTING_ROLES_QUERY, [removal.change.username for removal in removals])
+        )
         existing = [
             removal
             for removal in removals
@@ -205,7 +208,7 @@ class PostgreSQLSession:
             raise failures[0][1]
 
     async def _try_custom_removals(self, removals: Sequence[UserRemoval]) -> Exception | None:
-        restore = f"{_RESET}; {_SETTINGS}; {_SHORT_LOCKS}"  # also restores the operator's search path
+        restore = f"{_RESET}; {_SET_LOCAL_SETTINGS}; {_SET_LOCK_TIMEOUT}"  # also restores the operator's search path
         statements = [text for removal in removals for text in (restore, *removal.change.statements)]
         try:
             await self.finish([*statements, _RESET], change=_combine_removals(removals))
@@ -217,13 +220,13 @@ class PostgreSQLSession:
 
     async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
         """Return the roles whose marks have a prefix, with their marks."""
-        rows = await self._query_catalog(_MARKED, mark_prefix, limit)
+        rows = await self._query_catalog(_MARKS_QUERY, mark_prefix, limit)
         await self._send(UserChange(""), "COMMIT")
         return dict(rows)
 
     async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
         """Return pairs of these users and the roles that they are members of."""
-        rows = await self._query_catalog(_MEMBERSHIPS, list(usernames))
+        rows = await self._query_catalog(_MEMBERSHIPS_QUERY, list(usernames))
         await self._send(UserChange(""), "COMMIT")
         return {(user, role) for user, role in rows}
 
@@ -262,8 +265,8 @@ class PostgreSQL:
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
         """Log in. With several hosts, use the first writable one."""
         login = address.format_username(username)
-        written = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
-        with _translate_errors(UserChange(login, written=written), login):
+        original_text = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
+        with _translate_errors(UserChange(login, written=original_text), login):
             connection = await asyncpg.connect(
                 host=[host for host, _ in address.hosts],
                 port=[port for _, port in address.hosts],
@@ -276,7 +279,7 @@ class PostgreSQL:
                 statement_cache_size=0,  # a pooler may route each transaction to another server
             )
             try:
-                return PostgreSQLSession(connection, await connection.fetchrow(_SERVER))
+                return PostgreSQLSession(connection, await connection.fetchrow(_SERVER_SETTINGS_QUERY))
             except BaseException:
                 connection.terminate()
                 raise
@@ -287,12 +290,12 @@ PLUGIN: Final[DatabasePlugin] = PostgreSQL()
 
 def _append_mark(change: UserChange, mark: str) -> tuple[str, ...]:
     """Return the creation statements, followed by one that stores the mark as the role's comment."""
-    comment = _MARK.format(name=quote_sql(change.username, '"'), mark=quote_sql(mark, "'"))
-    return *change.statements, _RESET, _SETTINGS, comment
+    comment = _SET_MARK.format(name=quote_sql(change.username, '"'), mark=quote_sql(mark, "'"))
+    return *change.statements, _RESET, _SET_LOCAL_SETTINGS, comment
 
 
 def _ends_transaction(change: UserChange) -> bool:
-    return any(command.startswith(_ENDS_TRANSACTION) for command in change.commands)
+    return any(command.startswith(_TRANSACTION_END_COMMANDS) for command in change.commands)
 
 
 def _combine_removals(removals: Sequence[UserRemoval]) -> UserChange:
@@ -325,22 +328,22 @@ def _translate_errors(change: UserChange | None = None, username: str = "") -> I
 
 
 def _is_unreachable(error: PostgresError) -> bool:
-    return str(error.sqlstate).startswith(_UNREACHABLE)
+    return str(error.sqlstate).startswith(_UNREACHABLE_CODES)
 
 
 def _convert_error(error: PostgresError, change: UserChange | None, username: str) -> Exception:
     code = str(error.sqlstate)
-    written, safe_words, secrets = (
+    original_text, safe_words, secrets = (
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
     )
     # asyncpg raises some errors itself: a lost connection has neither message nor severity.
     server_message = str(error.message or error)
     wants_plaintext = code == _INTERNAL_ERROR and "plaintext password" in server_message.lower()  # Neon
-    if code in _HAS_DETAIL and error.detail:
+    if code in _CODES_WITH_SAFE_DETAIL and error.detail:
         server_message += f": {error.detail}"
     elif code == _TOO_LARGE:
         server_message += "; grant privileges to a group role once, and that role to the users"
-    redacted_message = redact_message(server_message, written, safe_words, secrets)
+    redacted_message = redact_message(server_message, original_text, safe_words, secrets)
     text = f"{error.severity or 'ERROR'}: {redacted_message} (SQLSTATE {code})"
     if wants_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")
@@ -348,7 +351,7 @@ def _convert_error(error: PostgresError, change: UserChange | None, username: st
         return login_error(text)
     if _is_unreachable(error):
         return SystemUnreachable(text)
-    if code in _BUSY:
+    if code in _BUSY_CODES:
         return Unavailable(text)
     return StatementRejected(text)
 
@@ -358,7 +361,7 @@ def _classify_login_error(error: PostgresError, message: str) -> type[Exception]
     is_pooler = code == _PROTOCOL_VIOLATION
     if code == _WRONG_PASSWORD or (is_pooler and _POOLER_WRONG_PASSWORD.search(message)):
         return PasswordRejected
-    if code.startswith(_REJECTED) or (is_pooler and _POOLER_REJECTED.search(message)):
+    if code.startswith(_LOGIN_REJECTED_CODES) or (is_pooler and _POOLER_REJECTED.search(message)):
         return SystemRejected
     if code == _TOO_MANY_CONNECTIONS and error.server_source_function == _ROLE_LIMIT_FUNCTION:
         return ConnectionLimitReached

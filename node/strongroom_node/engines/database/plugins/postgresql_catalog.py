@@ -8,7 +8,7 @@ _PARAMETER_PRIVILEGES_VERSION: Final = 15
 
 @dataclass(frozen=True, slots=True)
 class CatalogUser:
-    """A row of `USERS`."""
+    """A row of `USERS_QUERY`."""
 
     oid: int
     name: str
@@ -33,7 +33,7 @@ class CatalogUser:
         return not (self.can_log_in or self.attribute_resets or self.has_memberships or self.may_have_privileges)
 
 
-USERS: Final = """SELECT r.oid, r.rolname::text, r.rolcanlogin,
+USERS_QUERY: Final = """SELECT r.oid, r.rolname::text, r.rolcanlogin,
   concat_ws(' ', CASE WHEN rolsuper THEN 'NOSUPERUSER' END, CASE WHEN rolcreaterole THEN 'NOCREATEROLE' END,
     CASE WHEN rolcreatedb THEN 'NOCREATEDB' END, CASE WHEN rolreplication THEN 'NOREPLICATION' END,
     CASE WHEN rolbypassrls THEN 'NOBYPASSRLS' END),
@@ -58,7 +58,7 @@ CONNECTED_USERS: Final = "SELECT DISTINCT usesysid FROM pg_stat_activity WHERE u
 USERS_IN_TRANSACTION: Final = f"{CONNECTED_USERS} AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'virtualxid')"  # noqa: S608
 """Every transaction holds such a lock. Unlike the state of another user's session, locks are visible to all roles."""
 
-NEW_OWNER: Final = """SELECT rolsuper OR rolcreaterole OR pg_has_role(oid, session_user, 'MEMBER')
+NEW_OWNER_QUERY: Final = """SELECT rolsuper OR rolcreaterole OR pg_has_role(oid, session_user, 'MEMBER')
   OR EXISTS (SELECT FROM pg_roles s WHERE (s.rolsuper OR s.rolcreaterole) AND pg_has_role(r.oid, s.oid, 'MEMBER')),
   pg_has_role(oid, 'USAGE')
 FROM pg_roles r WHERE rolname = $1::name"""
@@ -100,7 +100,7 @@ _PARAMETER_ACLS: Final = _select_acls("pg_parameter_acl", "paracl", "format('REV
 def build_privileges_query(version: int) -> str:
     """Build the query for the statements that revoke the privileges of users, each with the role that granted them.
 
-    DROP OWNED would also drop the users' tables, and it rewrites an ACL once for each user instead of once in all.
+    DROP OWNED would also drop the users' tables, and it rewrites an ACL once for each user instead of once per batch.
     """
     acls = (*_ACLS, _PARAMETER_ACLS) if version >= _PARAMETER_PRIVILEGES_VERSION else _ACLS
     return f"""WITH objects AS (SELECT DISTINCT classid, objid FROM pg_shdepend

@@ -34,7 +34,7 @@ GRANT_OPTIONS_VERSION: Final = 16
 _log = structlog.get_logger("database")
 
 
-class Transactions(Protocol):
+class TransactionalSession(Protocol):
     """A session that always has an open transaction, with a safe search path and a short lock timeout."""
 
     version: int
@@ -50,13 +50,13 @@ class Transactions(Protocol):
 class UserRevocation:
     """Revokes a batch of users. A failure for one user does not stop the revocation of the others."""
 
-    def __init__(self, session: Transactions, removals: Sequence[UserRemoval]) -> None:
+    def __init__(self, session: TransactionalSession, removals: Sequence[UserRemoval]) -> None:
         """Prepare to revoke the users of `removals`, ignoring the operator's statements."""
         self._session = session
         self._removals = {removal.change.username: removal for removal in removals}
 
     async def run(self) -> None:
-        """Lock the users out, then drop them. Raises StatementRejected or Unavailable if one is left to retry."""
+        """Lock the users out, then drop them. Raises StatementRejected or Unavailable if a user remains."""
         error = await self._revoke(terminate_all_sessions=False)
         if error is not None and await self._terminate_sessions(await self._load_users()):
             error = await self._revoke(terminate_all_sessions=True)  # an open transaction may have blocked the drop
@@ -101,7 +101,7 @@ class UserRevocation:
         return users, error
 
     async def _load_users(self) -> list[CatalogUser]:
-        return [CatalogUser(*row) for row in await self._session.query(catalog.USERS, list(self._removals))]
+        return [CatalogUser(*row) for row in await self._session.query(catalog.USERS_QUERY, list(self._removals))]
 
     async def _revoke_access(self, users: Sequence[CatalogUser], *, as_grantor: bool) -> RequestError | None:
         """Run step 1. REVOKE removes only the grants of the role that runs it, or of the owner for a superuser."""
@@ -188,7 +188,7 @@ class UserRevocation:
     async def _plan_for_owner(self, user: CatalogUser) -> str:
         """Return the script that reassigns a user's objects, or else renames the user."""
         if new_owner := self._removals[user.name].reassign_to:
-            rows = await self._session.query(catalog.NEW_OWNER, new_owner)
+            rows = await self._session.query(catalog.NEW_OWNER_QUERY, new_owner)
             is_administrator, is_inherited = rows[0] if rows else (False, True)  # the server reports a missing role
             if not is_administrator:
                 return self._plan_reassignment(user, quote_sql(new_owner, '"'), is_inherited=is_inherited)

@@ -47,10 +47,10 @@ class RedisSession:
     def __init__(self, connection: RedisConnection) -> None:
         self._connection = connection
 
-    async def _execute(self, *words: str, change: UserChange | None = None) -> Reply:
+    async def _execute(self, *arguments: str, change: UserChange | None = None) -> Reply:
         """Run a command. An error may quote only the operator's own rules from `change`."""
         try:
-            return await self._connection.execute(*words)
+            return await self._connection.execute(*arguments)
         except RedisError as error:
             change = change or UserChange("")
             message = redact_message(str(error), change.written, (change.username, "acl|setuser"), change.secrets)
@@ -79,7 +79,7 @@ class RedisSession:
         reason = await self._save_users()
         return f"{NOT_PERSISTENT}: {reason}" if reason else ""
 
-    async def prepare_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- Redis users carry no mark
+    async def prepare_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- Redis stores no mark
         """Reject an existing name, because SETUSER would change that user and revocation would delete it."""
         if await self.has_user(change.username):
             raise StatementRejected(f'user "{change.username}" already exists')

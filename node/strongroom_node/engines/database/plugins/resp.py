@@ -24,10 +24,10 @@ class RedisError(Exception):
         return str(self).partition(" ")[0]
 
 
-def encode_command(*words: str) -> bytes:
-    """Encode a command. Each word has a length prefix, so no word can become two, or another command."""
-    encoded = [word.encode() for word in words]
-    return b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in encoded)
+def encode_command(*arguments: str) -> bytes:
+    """Encode a command. Each argument has a length prefix, which prevents command injection."""
+    encoded = [argument.encode() for argument in arguments]
+    return b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in encoded)
 
 
 class RedisConnection:
@@ -38,11 +38,11 @@ class RedisConnection:
         self._writer = writer
         self._bytes_left = 0
 
-    async def execute(self, *words: str) -> Reply:
+    async def execute(self, *arguments: str) -> Reply:
         """Send a command and return its reply. Raises RedisError, OSError or SystemUnreachable."""
         if self._writer.is_closing():
             raise SystemUnreachable("the server closed the connection")
-        self._writer.write(encode_command(*words))
+        self._writer.write(encode_command(*arguments))
         self._bytes_left = REPLY_BYTES_MAX
         try:
             return await self._read_reply(0)
@@ -54,19 +54,19 @@ class RedisConnection:
     async def _read_reply(self, depth: int) -> Reply:
         line = await self._reader.readuntil(b"\r\n")
         self._count_bytes(len(line))
-        kind, text = line[:1], line[1:-2].decode(errors="replace")
-        if kind == b"-" and not depth:
+        reply_type, text = line[:1], line[1:-2].decode(errors="replace")
+        if reply_type == b"-" and not depth:
             raise RedisError(text)
-        if kind == b"+":
+        if reply_type == b"+":
             return text
-        if kind not in {b":", b"$", b"*"} or depth > NESTING_MAX:
+        if reply_type not in {b":", b"$", b"*"} or depth > NESTING_MAX:
             raise SystemUnreachable(_NOT_REDIS)
         number = int(text)
-        if kind == b":":
+        if reply_type == b":":
             return number
         if number < 0:
             return None
-        if kind == b"*":
+        if reply_type == b"*":
             return [await self._read_reply(depth + 1) for _ in range(number)]
         self._count_bytes(number)
         return (await self._reader.readexactly(number + 2))[:-2].decode(errors="replace")

@@ -16,7 +16,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
 _TARGET_FIELDS: Final = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
-_TOKEN: Final = "token"
+_TOKEN_AUTH_TYPE: Final = "token"
 _TOKEN_WARNING: Final = "the token auth method has no effect here: MFA applies to logins, and never to tokens"
 
 
@@ -43,7 +43,9 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
     await engine.store.mfa.put_enforcement(name, apply_fields)
     mounts = filter(None, map(engine.find_mount, lists["auth_method_accessors"]))
-    has_token = _TOKEN in lists["auth_method_types"] or any(mount.type == _TOKEN for mount in mounts)
+    has_token = _TOKEN_AUTH_TYPE in lists["auth_method_types"] or any(
+        mount.type == _TOKEN_AUTH_TYPE for mount in mounts
+    )
     return Response(warnings=[_TOKEN_WARNING]) if has_token else None
 
 
@@ -53,7 +55,7 @@ def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tup
     mounts = [engine.find_mount(accessor) for accessor in targets_by_field["auth_method_accessors"]]
     if not all(mount is not None and mount.is_auth for mount in mounts):
         raise BadRequest("one of the auth method accessors provided is invalid")
-    if not {_TOKEN, *engine.auth_types()}.issuperset(targets_by_field["auth_method_types"]):
+    if not {_TOKEN_AUTH_TYPE, *engine.auth_types()}.issuperset(targets_by_field["auth_method_types"]):
         raise BadRequest("one of the auth method types provided is invalid")
     if any(store.get_group(group_id) is None for group_id in targets_by_field["identity_group_ids"]):
         raise BadRequest("one of the provided group ids doesn't exist")

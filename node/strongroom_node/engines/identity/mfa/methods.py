@@ -32,32 +32,32 @@ def _build_listing(engine: IdentityEngine, methods: list[MFAMethod]) -> Response
     )
 
 
-async def _read_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
+async def _read_method(method_type: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Read a method of one type. Raise BadRequest if the method has a different type."""
     method = engine.store.mfa.get_method(request.fields["method_id"])
-    if method is not None and method.type != kind:
-        raise BadRequest(f"failed to find the method ID under MFA type {kind}.")
+    if method is not None and method.type != method_type:
+        raise BadRequest(f"failed to find the method ID under MFA type {method_type}.")
     return None if method is None else Response(data=method.describe(engine.system.namespace))
 
 
-async def _list_methods(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
-    return _build_listing(engine, [method for method in engine.store.mfa.list_methods() if method.type == kind])
+async def _list_methods(method_type: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
+    return _build_listing(engine, [method for method in engine.store.mfa.list_methods() if method.type == method_type])
 
 
-async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
+async def _write_method(method_type: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Create a method or replace its settings. Omitted fields get their defaults, except `username_format`."""
     name, method_id = validate_name(request.get("method_name", "")), request.get("method_id", "")
     for method in engine.store.mfa.list_methods():
         is_same = method.id == method_id if method_id else name and method.name == name
         if is_same and (template := getattr(method.settings, "username_format", "")):
             request.fields.setdefault("username_format", template)
-    stored_method = await engine.store.mfa.put_method(method_id, name, PARSERS[kind](request))
-    return None if method_id else Response(data={"method_id": stored_method})
+    stored_id = await engine.store.mfa.put_method(method_id, name, PARSERS[method_type](request))
+    return None if method_id else Response(data={"method_id": stored_id})
 
 
-async def _delete_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
+async def _delete_method(method_type: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a method and all entities' secrets for it."""
-    await engine.store.mfa.delete_method(request.fields["method_id"], kind)
+    await engine.store.mfa.delete_method(request.fields["method_id"], method_type)
     return None
 
 
@@ -65,35 +65,35 @@ _TITLES: Final = {"totp": "TOTP", "duo": "Duo", "okta": "Okta", "pingid": "PingI
 _ID: Final = {"method_id": Text("ID of the method.")}
 
 
-def _declare_method_paths(kind: str) -> tuple[Path, ...]:
+def _declare_method_paths(method_type: str) -> tuple[Path, ...]:
     def bind_type(handler: Callable[..., Any]) -> Callable[..., Any]:
-        return partial(handler, kind)
+        return partial(handler, method_type)
 
     return (
         Path(
-            f"mfa/method/{kind}",
-            fields=FIELDS[kind],
+            f"mfa/method/{method_type}",
+            fields=FIELDS[method_type],
             update=bind_type(_write_method),
             list=bind_type(_list_methods),
-            help=f"Create or list MFA methods of type {kind}.",
+            help=f"Create or list MFA methods of type {method_type}.",
             response_fields=_ID,
-            title=f"Add {_TITLES[kind]}",
+            title=f"Add {_TITLES[method_type]}",
         ),
         Path(
-            f"mfa/method/{kind}/{{method_id}}",
-            fields={**FIELDS[kind], **_ID},
+            f"mfa/method/{method_type}/{{method_id}}",
+            fields={**FIELDS[method_type], **_ID},
             read=bind_type(_read_method),
             update=bind_type(_write_method),
             delete=bind_type(_delete_method),
             response_fields=responses.MFA_METHOD,
-            help=f"Read, update or delete an MFA method of type {kind}.",
-            title=f"{_TITLES[kind]} method",
+            help=f"Read, update or delete an MFA method of type {method_type}.",
+            title=f"{_TITLES[method_type]} method",
         ),
     )
 
 
 PATHS = (
-    *(path for kind in PARSERS for path in _declare_method_paths(kind)),
+    *(path for method_type in PARSERS for path in _declare_method_paths(method_type)),
     Path("mfa/method", list=list_all, help="List all MFA methods."),
     Path(
         "mfa/method/{method_id}",

@@ -164,7 +164,7 @@ PATHS = (
         "mfa/method/totp/verify",
         fields={**_METHOD, **_PASSCODE},
         update=verify_for_caller,
-        help="Check one of the caller's own passcodes, and use it up.",
+        help="Verify and consume one of the caller's own passcodes.",
         title="Test your TOTP device",
         offered_if=({"token.entity_id": True},),
     ),
@@ -172,7 +172,7 @@ PATHS = (
         "mfa/method/totp/admin-verify",
         fields={**_METHOD_AND_ENTITY, **_PASSCODE},
         update=verify_for_entity,
-        help="Check an entity's passcode, and use it up.",
+        help="Verify and consume an entity's passcode.",
         title="Test an entity's TOTP device",
     ),
     Path(

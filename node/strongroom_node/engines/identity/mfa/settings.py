@@ -178,7 +178,7 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "api_token": Text("API token.", secret=True),
         "base_url": Text("Domain of Okta's API."),
         "primary_email": Bool("Whether to match users by their primary email address only."),
-        "production": Bool("Use base_url.", default=True, deprecated=True),
+        "production": Bool("Replaced by base_url; false selects oktapreview.com.", default=True, deprecated=True),
     },
     "pingid": {**_NAME, **_USERNAME, "settings_file_base64": Text("PingID's settings file, in base64.", secret=True)},
 }

@@ -15,7 +15,7 @@ from strongroom_node.engines.identity.oidc import (
     scopes,
     tokens,
 )
-from strongroom_node.engines.identity.oidc.store import DUE
+from strongroom_node.engines.identity.oidc.store import ROTATION_INDEX
 
 PATHS = (
     *keys.PATHS,
@@ -30,7 +30,7 @@ PATHS = (
 
 
 async def run_periodic_work(engine: IdentityEngine) -> float:
-    """Run the periodic work: rotate keys that are due and delete expired grants. Return when more is due."""
+    """Run the periodic work: rotate keys that are due and delete expired grants. Return the next due time."""
     await keyring.rotate_due_keys(engine)
     return await run_periodic_cleanup(engine)
 
@@ -39,6 +39,6 @@ async def run_periodic_cleanup(engine: IdentityEngine) -> float:
     """Delete expired grants. Return when the next one expires or a key is due."""
     await grants.delete_expired_grants(engine)
     view = engine.store.oidc
-    rotations = [int(first.partition("/")[0], 16) for first in view.walk(DUE, limit=1)]
+    rotations = [int(first.partition("/")[0], 16) for first in view.walk(ROTATION_INDEX, limit=1)]
     expiries = [(int(minute.rstrip("/"), 16) + 1) * 60 for minute in view.list_page(grants.GRANTS, limit=1)]
     return min((*rotations, *expiries), default=math.inf)

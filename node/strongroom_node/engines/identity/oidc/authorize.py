@@ -25,7 +25,7 @@ CODE: Final = "code"
 TEXT_CHARACTERS_MAX: Final = 4096
 """Limit for `nonce` and `scope`, which are stored until the code is exchanged."""
 
-METHODS: Final = ("plain", "S256")
+PKCE_METHODS: Final = ("plain", "S256")
 _CHALLENGE: Final = re.compile(r"[A-Za-z0-9._~-]{43,128}")
 """RFC 7636, section 4.2."""
 
@@ -94,12 +94,12 @@ def _require_client(engine: IdentityEngine, request: Request, provider: OIDCProv
 
 def _parse_pkce_challenge(request: Request, client: OIDCClient) -> tuple[str, str]:
     """Return the PKCE challenge and method (RFC 7636). A public client must provide a challenge."""
-    challenge, method = request.get("code_challenge", ""), request.get("code_challenge_method", METHODS[0])
+    challenge, method = request.get("code_challenge", ""), request.get("code_challenge_method", PKCE_METHODS[0])
     if not challenge:
         if client.client_type == "public":
             raise build_invalid_request_error("PKCE is required for public clients")
         return "", ""
-    if method not in METHODS:
+    if method not in PKCE_METHODS:
         raise build_invalid_request_error("invalid code_challenge_method")
     if _CHALLENGE.fullmatch(challenge) is None:
         raise build_invalid_request_error("invalid code_challenge")
@@ -123,10 +123,10 @@ def _require_recent_login(engine: IdentityEngine, request: Request) -> int:
         return 0
     if max_age < 1:
         raise build_invalid_request_error("max_age must be greater than zero")
-    logged_in = int(request.auth.creation_time)
-    if get_unix_time(engine) - logged_in > max_age:
+    login_time = int(request.auth.creation_time)
+    if get_unix_time(engine) - login_time > max_age:
         raise OAuthError("max_age_violation", "active re-authentication is required by max_age")
-    return logged_in
+    return login_time
 
 
 PATHS = (
@@ -142,7 +142,9 @@ PATHS = (
             "nonce": Text("Value for the nonce claim of the ID token."),
             "max_age": Int("Maximum number of seconds since the user authenticated."),
             "code_challenge": Text("PKCE code challenge."),
-            "code_challenge_method": Text("PKCE challenge method: plain or S256.", default=METHODS[0], choices=METHODS),
+            "code_challenge_method": Text(
+                "PKCE challenge method: plain or S256.", default=PKCE_METHODS[0], choices=PKCE_METHODS
+            ),
         },
         read=authorize,
         update=authorize,

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
-from strongroom_node.engines.identity.oidc.records import DAY, OIDCClient
+from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
 from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import BadRequest
@@ -46,16 +46,20 @@ def _update_client(before: OIDCClient | None, request: Request) -> OIDCClient:
     return apply_request_fields(client, request, **ttls)
 
 
-def _create_client(kind: str, key: str) -> OIDCClient:
-    if kind not in CLIENT_TYPES:
-        raise BadRequest(f'invalid client_type "{kind[:32]}"')
-    secret = f"hvo_secret_{random_base62(_SECRET_CHARACTERS)}" if kind == "confidential" else ""
-    return OIDCClient(client_id=random_base62(_ID_CHARACTERS), client_secret=secret, client_type=kind, key=key)
+def _create_client(client_type: str, key: str) -> OIDCClient:
+    if client_type not in CLIENT_TYPES:
+        raise BadRequest(f'invalid client_type "{client_type[:32]}"')
+    secret = f"hvo_secret_{random_base62(_SECRET_CHARACTERS)}" if client_type == "confidential" else ""
+    return OIDCClient(client_id=random_base62(_ID_CHARACTERS), client_secret=secret, client_type=client_type, key=key)
 
 
 def _describe_client(client: OIDCClient) -> dict[str, Any]:
     """Return a client's settings without its secret."""
-    return {label: value for label, value in msgspec.structs.asdict(client).items() if label != "client_secret"}
+    return {
+        field_name: value
+        for field_name, value in msgspec.structs.asdict(client).items()
+        if field_name != "client_secret"
+    }
 
 
 def _describe_with_secret(client: OIDCClient) -> dict[str, Any]:
@@ -90,8 +94,8 @@ PATHS = CLIENTS.paths(
         "assignments": StringList(
             f"Assignments that may log in; `{ALLOW_ALL}` for all entities, none if empty.", of="oidc/assignment"
         ),
-        "id_token_ttl": Duration("TTL of ID tokens.", default=DAY),
-        "access_token_ttl": Duration("TTL of access tokens.", default=DAY),
+        "id_token_ttl": Duration("TTL of ID tokens.", default=DAY_SECONDS),
+        "access_token_ttl": Duration("TTL of access tokens.", default=DAY_SECONDS),
     },
     describe=_describe_with_secret,
     write=write_client,

@@ -22,7 +22,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_plain_response
 
-ACCESS: Final = "access"
+ACCESS_TOKEN: Final = "access"
 _GRANT_TYPE: Final = "authorization_code"
 
 
@@ -60,7 +60,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     claims = _build_claims(engine, grant, client, now)
     key = keyring.require_named_key(engine, client.key)
     with engine.store.oidc.transaction() as tx:
-        access_token = grants.issue_grant(tx, ACCESS, grant, now + client.access_token_ttl)
+        access_token = grants.issue_grant(tx, ACCESS_TOKEN, grant, now + client.access_token_ttl)
     await tx.commit()
     algorithm = key.record.algorithm
     claims |= {
@@ -167,7 +167,7 @@ async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response 
 def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCClient]:
     """Return the grant and client of the request's access token. Raise OAuthError if the token is invalid."""
     name = request.fields["name"]
-    grant = grants.find_grant(engine, ACCESS, request.token) or _find_vault_grant(engine, request.token)
+    grant = grants.find_grant(engine, ACCESS_TOKEN, request.token) or _find_vault_grant(engine, request.token)
     provider = find_provider(engine, name)
     client = None if grant is None else find_client_by_id(engine, grant.client_id)
     if (
@@ -197,7 +197,7 @@ PATHS = (
             "code": Text("The authorization code.", required=True, secret=True),
             "redirect_uri": Text("The redirect URI of the authorization request.", required=True),
             "client_id": Text("ID of the client, if it does not authenticate by HTTP Basic."),
-            "client_secret": Text("Its secret.", secret=True),
+            "client_secret": Text("Secret of the client.", secret=True),
             "code_verifier": Text("PKCE code verifier.", secret=True),
         },
         update=handle_token,

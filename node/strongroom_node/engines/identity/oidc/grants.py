@@ -23,20 +23,20 @@ CODE_TTL_SECONDS: Final = 300
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[int, Grant]).decode
 _SECRET_CHARACTERS: Final = 43  # 256 bits
-_TEXT: Final = re.compile(r"([0-9a-f]{8})[A-Za-z0-9]{43}")
+_TOKEN_PATTERN: Final = re.compile(r"([0-9a-f]{8})[A-Za-z0-9]{43}")
 _SWEEP_MINUTES: Final = 1500
 """Number of minutes that one sweep deletes: over a day's worth, in case there was no active node for that long."""
 
 
-def issue_grant(tx: Transaction, kind: str, grant: Grant, expiry: int) -> str:
-    """Store a grant until `expiry` and return its code or token. `kind` keeps a code from being used as a token."""
-    text = f"{-(-expiry // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
-    tx.put(_build_grant_key(kind, text), _encode((expiry, grant)))
-    return text
+def issue_grant(tx: Transaction, token_type: str, grant: Grant, expiry: int) -> str:
+    """Store a grant until `expiry` and return its code or token. `token_type` separates codes from tokens."""
+    token = f"{-(-expiry // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
+    tx.put(_build_grant_key(token_type, token), _encode((expiry, grant)))
+    return token
 
 
-def _build_grant_key(kind: str, text: str) -> str:
-    return f"{GRANTS}{text[:8]}/{hashlib.sha256(f'{kind}:{text}'.encode()).hexdigest()}"
+def _build_grant_key(token_type: str, token: str) -> str:
+    return f"{GRANTS}{token[:8]}/{hashlib.sha256(f'{token_type}:{token}'.encode()).hexdigest()}"
 
 
 def _decode_if_unexpired(packed: bytes | None, now: int) -> Grant | None:
@@ -46,22 +46,22 @@ def _decode_if_unexpired(packed: bytes | None, now: int) -> Grant | None:
     return grant if expires_at > now else None
 
 
-def consume_grant(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:
+def consume_grant(tx: Transaction, token_type: str, token: str, now: int) -> Grant | None:
     """Return an unexpired grant and delete it, so that it can be used only once."""
-    if _TEXT.fullmatch(text) is None:
+    if _TOKEN_PATTERN.fullmatch(token) is None:
         return None
-    path = _build_grant_key(kind, text)
+    path = _build_grant_key(token_type, token)
     packed = tx.get(path)
     if packed is not None:  # otherwise forged codes would let unauthenticated clients cause writes
         tx.delete(path)
     return _decode_if_unexpired(packed, now)
 
 
-def find_grant(engine: IdentityEngine, kind: str, text: str) -> Grant | None:
+def find_grant(engine: IdentityEngine, token_type: str, token: str) -> Grant | None:
     """Return an unexpired grant without consuming it."""
     return (
-        _decode_if_unexpired(engine.store.oidc.get(_build_grant_key(kind, text)), get_unix_time(engine))
-        if _TEXT.fullmatch(text)
+        _decode_if_unexpired(engine.store.oidc.get(_build_grant_key(token_type, token)), get_unix_time(engine))
+        if _TOKEN_PATTERN.fullmatch(token)
         else None
     )
 

@@ -92,21 +92,21 @@ def sign(key: Key, public: dict[str, str], claims: dict[str, Any]) -> str:
     return jwt.encode({"alg": algorithm, "kid": public["kid"]}, claims, key, registry=registry, default_type=None)
 
 
-def read_key_id(text: str) -> str:
+def read_key_id(token: str) -> str:
     """Return a token's unverified key ID (`kid`). Raise TokenInvalid if the token is malformed."""
     try:
-        header = jws.extract_compact(text.encode(), registry=_VERIFICATION_REGISTRY).headers()
+        header = jws.extract_compact(token.encode(), registry=_VERIFICATION_REGISTRY).headers()
         return str(header.get("kid", ""))
     except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
         raise TokenInvalid("error parsing token: it is not a signed JWT") from None
 
 
-def verify(public: dict[str, str], text: str) -> dict[str, Any]:
+def verify(public: dict[str, str], token: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless this key signed it with the key's own algorithm."""
     algorithm = public["alg"]
     try:
         key = _CLASSES[algorithm[:2]].import_key(dict(public))
-        return dict(jwt.decode(text, key, registry=_Registry(algorithms=[algorithm])).claims)
+        return dict(jwt.decode(token, key, registry=_Registry(algorithms=[algorithm])).claims)
     except (JoseError, ValueError, TypeError, RecursionError):
         raise TokenInvalid("the signature is invalid") from None
 

@@ -9,8 +9,8 @@ from joserfc.jwk import Key
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import jws
-from strongroom_node.engines.identity.oidc.records import ANY, DAY, NamedKey, SigningKey
-from strongroom_node.engines.identity.oidc.store import DEFAULT, DUE, KEYS
+from strongroom_node.engines.identity.oidc.records import ANY, DAY_SECONDS, NamedKey, SigningKey
+from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, ROTATION_INDEX
 from strongroom_node.sdk.errors import BadRequest, RequestError
 
 DEFAULT_ALGORITHM: Final = "RS256"
@@ -92,20 +92,20 @@ def build_default_key(signing_key: SigningKey, next_key: SigningKey, now: int) -
     return NamedKey(
         algorithm=DEFAULT_ALGORITHM,
         allowed_client_ids=(ANY,),
-        rotation_period=DAY,
-        verification_ttl=DAY,
+        rotation_period=DAY_SECONDS,
+        verification_ttl=DAY_SECONDS,
         signing=signing_key,
         next_key=next_key,
         rotated=now,
     )
 
 
-def build_rotated_key(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> NamedKey:
+def build_rotated_key(key: NamedKey, new_key_pair: SigningKey, now: int, verification_ttl: int) -> NamedKey:
     """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
     retired_key = SigningKey(public=key.signing.public, expires_at=now + verification_ttl)
     unexpired_keys = tuple(old_key for old_key in key.retired if old_key.expires_at > now)
     return msgspec.structs.replace(
-        key, signing=key.next_key, next_key=new, retired=(*unexpired_keys, retired_key), rotated=now
+        key, signing=key.next_key, next_key=new_key_pair, retired=(*unexpired_keys, retired_key), rotated=now
     )
 
 
@@ -116,24 +116,24 @@ async def rotate_key(
     before = KEYS.get(engine.store.oidc, name)
     if before is None:
         raise BadRequest(f'no named key found at "{name[:100]}"')
-    (new,) = await generate_key_pairs(engine, before.algorithm, 1)
+    (new_key_pair,) = await generate_key_pairs(engine, before.algorithm, 1)
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
         if (
             before is not None
-            and before.algorithm == new.public["alg"]
+            and before.algorithm == new_key_pair.public["alg"]
             and not (if_due and before.next_rotation_time > now)
         ):
             ttl = before.verification_ttl if verification_ttl is None else verification_ttl
-            KEYS.put(tx, name, before, build_rotated_key(before, new, now, ttl))
+            KEYS.put(tx, name, before, build_rotated_key(before, new_key_pair, now, ttl))
     await tx.commit()
 
 
 async def rotate_due_keys(engine: IdentityEngine) -> None:
     """Rotate each key that is due, once."""
     now = get_unix_time(engine)
-    for entry in engine.store.oidc.walk(DUE, limit=PAGE_SIZE):
+    for entry in engine.store.oidc.walk(ROTATION_INDEX, limit=PAGE_SIZE):
         due_hex, _, name = entry.partition("/")
         if int(due_hex, 16) > now:
             return

@@ -8,7 +8,7 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, get_unix_time
-from strongroom_node.engines.identity.oidc.records import ANY, DAY, NamedKey, SigningKey
+from strongroom_node.engines.identity.oidc.records import ANY, DAY_SECONDS, NamedKey, SigningKey
 from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, RECORD_OPTIONS, sync_key_change
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
@@ -81,7 +81,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
 def _describe_key(key: NamedKey) -> dict[str, Any]:
     """Return a key's settings, without any private key."""
-    return {label: getattr(key, label) for label in _SETTINGS}
+    return {field_name: getattr(key, field_name) for field_name in _SETTINGS}
 
 
 async def rotate(engine: IdentityEngine, request: Request) -> Response | None:
@@ -102,8 +102,10 @@ PATHS = (
             "name": _NAME,
             "algorithm": Text("Signing algorithm.", default=DEFAULT_ALGORITHM, choices=ALGORITHMS),
             "allowed_client_ids": StringList(f"IDs of clients that may use the key; {ANY} for all, none if empty."),
-            "rotation_period": Duration("Time between automatic rotations.", default=DAY),
-            "verification_ttl": Duration("How long a public key stays published after a rotation.", default=DAY),
+            "rotation_period": Duration("Time between automatic rotations.", default=DAY_SECONDS),
+            "verification_ttl": Duration(
+                "How long a public key stays published after a rotation.", default=DAY_SECONDS
+            ),
         },
         describe=_describe_key,
         write=write,

@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-DAY: Final = 86400
+DAY_SECONDS: Final = 86400
 ANY: Final = "*"
 
 
@@ -59,7 +59,7 @@ class Role(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     key: str
     client_id: str
     template: str = ""
-    ttl: int = DAY
+    ttl: int = DAY_SECONDS
 
 
 class Scope(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
@@ -85,8 +85,8 @@ class OIDCClient(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     key: str = "default"
     redirect_uris: tuple[str, ...] = ()
     assignments: tuple[str, ...] = ()
-    id_token_ttl: int = DAY
-    access_token_ttl: int = DAY
+    id_token_ttl: int = DAY_SECONDS
+    access_token_ttl: int = DAY_SECONDS
 
 
 class OIDCProvider(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):

@@ -25,7 +25,7 @@ ALLOW_ALL: Final = "allow_all"
 OPENID: Final = "openid"
 """The scope that marks a request as an OIDC authentication request. It has no claims of its own."""
 
-DUE: Final = "due/"
+ROTATION_INDEX: Final = "due/"
 """`due/<seconds, 16 hexadecimal digits>/<name>`: the time-ordered index of automatic key rotations."""
 CLIENT_IDS: Final = "client-id/"
 """Index from client ID to client name."""
@@ -46,13 +46,13 @@ def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: 
                     f"{after.verification_ttl} seconds"
                 )
     if before is not None:
-        tx.delete(_build_due_path(before.next_rotation_time, name))
+        tx.delete(_build_rotation_index_key(before.next_rotation_time, name))
     if after is not None:
-        tx.put(_build_due_path(after.next_rotation_time, name), b"")
+        tx.put(_build_rotation_index_key(after.next_rotation_time, name), b"")
 
 
-def _build_due_path(due_at: int, name: str) -> str:
-    return f"{DUE}{due_at:016x}/{name}"
+def _build_rotation_index_key(due_at: int, name: str) -> str:
+    return f"{ROTATION_INDEX}{due_at:016x}/{name}"
 
 
 def find_key_references(tx: Transaction, name: str) -> dict[str, dict[str, int]]:

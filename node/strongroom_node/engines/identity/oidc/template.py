@@ -13,18 +13,18 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 
 TEMPLATE_CHARACTERS_MAX: Final = 16 << 10
 
-RESERVED: Final = (
+RESERVED_CLAIMS: Final = (
     *("iat", "aud", "exp", "iss", "sub", "namespace"),
     *("nonce", "auth_time", "at_hash", "c_hash"),
 )
 """Standard claims, such as the issuer, audience and subject, which a template must not set."""
 
 _PLACEHOLDER: Final = re.compile(r"\{\{([^{}]*)\}\}")
-_TEXT: Final = re.compile(
+_STRING_SELECTOR: Final = re.compile(
     r"identity\.entity\.(?:id|name|metadata\.\S+|aliases\.\w+\.(?:id|name|(?:custom_)?metadata\.\S+))"
 )
-_ALIAS_MAP: Final = re.compile(r"identity\.entity\.aliases\.(\w+)\.((?:custom_)?metadata)")
-_TIME: Final = re.compile(r"time\.now(?:\.(plus|minus)\.(\w+))?")
+_ALIAS_METADATA_SELECTOR: Final = re.compile(r"identity\.entity\.aliases\.(\w+)\.((?:custom_)?metadata)")
+_TIME_SELECTOR: Final = re.compile(r"time\.now(?:\.(plus|minus)\.(\w+))?")
 _EMPTY_IDENTITY: Final = IdentityContext(id="", name="")
 
 
@@ -44,8 +44,8 @@ def validate_template(template: str) -> tuple[str, ...]:
         raise BadRequest(f"a template must have at most {TEMPLATE_CHARACTERS_MAX} characters")
     claims = render_claims(template, _EMPTY_IDENTITY, 0)
     for name in claims:
-        if name in RESERVED:
-            raise BadRequest(f'top level key "{name}" not allowed. Restricted keys: {", ".join(RESERVED)}')
+        if name in RESERVED_CLAIMS:
+            raise BadRequest(f'top level key "{name}" not allowed. Restricted keys: {", ".join(RESERVED_CLAIMS)}')
     return tuple(claims)
 
 
@@ -72,15 +72,15 @@ def _resolve_placeholder(selector: str, identity: IdentityContext, now: int) -> 
         return dict(identity.metadata)
     if selector in {"identity.entity.groups.ids", "identity.entity.groups.names"}:
         return [group.id if selector.endswith("ids") else group.name for group in identity.groups]
-    if alias_match := _ALIAS_MAP.fullmatch(selector):
-        alias = next((alias for alias in identity.aliases if alias.mount_accessor == alias_match[1]), None)
-        return {} if alias is None else dict(getattr(alias, alias_match[2]))
-    if _TEXT.fullmatch(selector):
+    if selector_match := _ALIAS_METADATA_SELECTOR.fullmatch(selector):
+        alias = next((alias for alias in identity.aliases if alias.mount_accessor == selector_match[1]), None)
+        return {} if alias is None else dict(getattr(alias, selector_match[2]))
+    if _STRING_SELECTOR.fullmatch(selector):
         return render_template(f"{{{{{selector}}}}}", identity) or ""
-    if alias_match := _TIME.fullmatch(selector):
+    if selector_match := _TIME_SELECTOR.fullmatch(selector):
         try:
-            offset_seconds = int(parse_duration(alias_match[2] or 0))
+            offset_seconds = int(parse_duration(selector_match[2] or 0))
         except DurationInvalid as error:
             raise BadRequest(f"error parsing template: {error}") from None
-        return now - offset_seconds if alias_match[1] == "minus" else now + offset_seconds
+        return now - offset_seconds if selector_match[1] == "minus" else now + offset_seconds
     raise BadRequest("error parsing template: no value could be found for one of the template directives")

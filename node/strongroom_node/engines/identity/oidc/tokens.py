@@ -14,7 +14,7 @@ from strongroom_node.engines.identity.oidc.issuer import (
 )
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS, TOKEN_BYTES_MAX, TokenInvalid, read_key_id, verify
 from strongroom_node.engines.identity.oidc.keyring import get_unix_time
-from strongroom_node.engines.identity.oidc.records import DAY, Config, Role
+from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, Config, Role
 from strongroom_node.engines.identity.oidc.store import CONFIG, KEYS, ROLES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
@@ -104,8 +104,8 @@ async def introspect(engine: IdentityEngine, request: Request) -> Response | Non
     return build_plain_response({"active": True})
 
 
-def _validate_token(engine: IdentityEngine, text: str, client_id: str) -> None:
-    claims, now = _verify_signature(engine, text), get_unix_time(engine)
+def _validate_token(engine: IdentityEngine, token: str, client_id: str) -> None:
+    claims, now = _verify_signature(engine, token), get_unix_time(engine)
     if claims.get("iss") != _resolve_issuer(engine):
         raise TokenInvalid("invalid issuer claim (iss)")
     if not isinstance(expires_at := claims.get("exp"), int) or expires_at <= now:
@@ -116,15 +116,15 @@ def _validate_token(engine: IdentityEngine, text: str, client_id: str) -> None:
         raise TokenInvalid("entity was not found, or is disabled")
 
 
-def _verify_signature(engine: IdentityEngine, text: str) -> dict[str, Any]:
+def _verify_signature(engine: IdentityEngine, token: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless one of the published keys signed it."""
-    if len(text) > 2 * TOKEN_BYTES_MAX:
+    if len(token) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
-    key_id = read_key_id(text)
+    key_id = read_key_id(token)
     public = next((public for public in _list_public_keys(engine) if public["kid"] == key_id), None)
     if public is None:
         raise TokenInvalid("unable to validate the token signature: its key is unknown or has expired")
-    return verify(public, text)
+    return verify(public, token)
 
 
 def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
@@ -196,7 +196,7 @@ PATHS = (
                 "Template for additional claims: JSON with {{identity.entity.…}}, optionally base64-encoded.",
                 syntax="json",
             ),
-            "ttl": Duration("TTL of the tokens.", default=DAY),
+            "ttl": Duration("TTL of the tokens.", default=DAY_SECONDS),
         },
         describe=msgspec.structs.asdict,
         write=write_role,

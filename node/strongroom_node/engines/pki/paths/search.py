@@ -188,7 +188,7 @@ def _has_newer_certificate(
 
 _PAGE: Final[dict[str, Field]] = {
     "after": Text("List only certificates with a greater serial number.", query=True),
-    "limit": Int("Maximum number of names to list; 0 or less lists all.", default=-1, query=True),
+    "limit": Int("Maximum number of serial numbers to list; 0 or less lists all.", default=-1, query=True),
 }
 
 PATHS = (

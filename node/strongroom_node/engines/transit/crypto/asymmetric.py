@@ -98,11 +98,11 @@ class SigningVersion(KeyVersion, ABC):
             self._public = load_public_key(self.stored.public)
         return self._public
 
-    def require_private_key(self, missing: str = _NO_PRIVATE_TO_SIGN) -> PrivateKey:
-        """Return the private key. Raise BadRequest with the message `missing` if the version has none."""
+    def require_private_key(self, error_message: str = _NO_PRIVATE_TO_SIGN) -> PrivateKey:
+        """Return the private key. Raise BadRequest with `error_message` if the version has none."""
         if self._private is None:
             if not self.has_private:
-                raise BadRequest(missing)
+                raise BadRequest(error_message)
             self._private = self._load()
         return self._private
 

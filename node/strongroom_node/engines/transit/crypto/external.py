@@ -46,7 +46,7 @@ def build_verifier(public: bytes) -> SigningVersion:
 
 
 async def pin_external_key(keys: ExternalKeys, reference: str) -> VersionRecord:
-    """Build the record of a version that uses the key which a reference leads to now. Its HMAC key is local."""
+    """Build the record of a version that pins the key that `reference` resolves to. Its HMAC key is local."""
     public_key = await keys.fetch_public_key(reference)
     public = b"" if public_key is None else build_verifier(encode_public_der(public_key)).stored.public
     return VersionRecord(
@@ -59,7 +59,7 @@ async def pin_external_key(keys: ExternalKeys, reference: str) -> VersionRecord:
 
 
 class ExternalVersion:
-    """The use of one version by one request, which checks the pin once."""
+    """A version of an external key, opened for one request. The pin is checked once."""
 
     def __init__(self, keys: ExternalKeys, version: KeyVersion) -> None:
         """Raise BadRequest unless the mount has a grant for the version's key."""
@@ -76,7 +76,7 @@ class ExternalVersion:
         return bool(self._stored.public or self._stored.key_check)
 
     async def load_verifier(self) -> SigningVersion:
-        """Return the public half of the key. Only a version without a pin calls the HSM for it."""
+        """Return a version with only the public key. Only a version without a pin calls the HSM for it."""
         if self._verifier is None:
             public = self._stored.public if self.is_pinned else await self._fetch_public_der()
             if not public:
@@ -108,7 +108,7 @@ class ExternalVersion:
         return await self._keys.encrypt(self._reference, plaintext, associated_data)
 
     async def decrypt(self, ciphertext: bytes, associated_data: bytes, padding: str | None) -> bytes:
-        """Decrypt in the HSM. The pin is checked too, or the caller could use any key that gets the reference."""
+        """Decrypt in the HSM. The pin is checked too, or the caller could use a key that replaced the pinned one."""
         _require_default_padding(padding)
         await self._check_pin()
         return await self._keys.decrypt(self._reference, ciphertext, associated_data)

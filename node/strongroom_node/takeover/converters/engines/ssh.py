@@ -9,10 +9,10 @@ from strongroom_node.engines.ssh.issuer_store import (
     DEFAULT_REFERENCE,
     StoredCA,
     build_stored_ca,
+    check_issuer_limit,
     find_issuer,
     put_default_issuer,
     put_issuer,
-    require_free_slot,
 )
 from strongroom_node.engines.ssh.issuers import validate_issuer_name
 from strongroom_node.engines.ssh.otp import SECRET, OTPRecord, build_otp_path, put_otp
@@ -74,7 +74,7 @@ def _convert_issuers(mount: SourceMount) -> None:
             fields.ignore("id", "version")
             item.path = f"issuer/{fields.text('name') or record.name}"
             with omit_on_error("the mount has too many issuers, or the name is not valid here"):
-                require_free_slot(item.tx)
+                check_issuer_limit(item.tx)
                 name = validate_issuer_name(item.tx, fields.text("name"))
             stored = _build_issuer(fields.text("private_key"), fields.text("public_key"), name, record.name)
             (put_default_issuer if record.name == default_id else put_issuer)(item.tx, stored)

@@ -8,7 +8,7 @@ from strongroom_node.engines.identity.oidc.clients import CLIENT_TYPES
 from strongroom_node.engines.identity.oidc.keys import ROTATION_SECONDS_MIN
 from strongroom_node.engines.identity.oidc.records import (
     ANY,
-    DAY,
+    DAY_SECONDS,
     Assignment,
     Config,
     NamedKey,
@@ -76,7 +76,12 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
     }
     if settings["algorithm"] not in jws.ALGORITHMS or settings["rotation_period"] < ROTATION_SECONDS_MIN:
         raise Omitted("its algorithm or its rotation period is not supported")
-    is_default = item.path == f"oidc/key/{store.DEFAULT}" and tuple(settings.values()) == ("RS256", (ANY,), DAY, DAY)
+    is_default = item.path == f"oidc/key/{store.DEFAULT}" and tuple(settings.values()) == (
+        "RS256",
+        (ANY,),
+        DAY_SECONDS,
+        DAY_SECONDS,
+    )
     has_users = any(mount.store.has_records(mount.prefix + prefix) for prefix in (_ROLES, _CLIENTS))
     if is_default and not has_users and not fields.has("signing_key"):
         raise Obsolete  # like OpenBao, this server generates it on first use

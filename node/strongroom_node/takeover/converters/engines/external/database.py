@@ -14,7 +14,7 @@ from strongroom_node.engines.database.records import (
     CONNECTIONS_MAX,
     CREDENTIAL_TYPES,
     ROLES,
-    STATIC,
+    STATIC_ROLES,
     Config,
     Role,
     StaticRole,
@@ -206,7 +206,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     _validate_statements(config, role.rotation_statements)
     if config is not None and config.username == role.username:
         item.report_change("its password is no longer rotated, because it is that of the connection's root user")
-    STATIC.put(item.tx, name, None, role)
+    STATIC_ROLES.put(item.tx, name, None, role)
     due = compute_due_time(item, role, now, account.time("next_vault_rotation"))
     schedule_rotation(mount, item, static_roles.ROTATE.name, name, due, role.db_name)
 
@@ -234,7 +234,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     if config is not None and not config.is_external:
         internal["hosts"] = _list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
     item.tx.at(mount.view).put(build_user_key(db_name, username), lease.id.encode())
-    return ConvertedLease(credentials.USER.name, internal, db_name)
+    return ConvertedLease(credentials.USER_SECRET.name, internal, db_name)
 
 
 @lru_cache(maxsize=CONNECTIONS_MAX)

@@ -7,7 +7,7 @@ from support.harness.node import START
 from support.takeover.storage import SourceStorage, list_reasons, taken_over
 from support.takeover.tokens import format_time, put_lease
 
-from strongroom_node.engines.database.records import CONFIGS, STATIC
+from strongroom_node.engines.database.records import CONFIGS, STATIC_ROLES
 
 pytestmark = pytest.mark.integration
 
@@ -95,6 +95,6 @@ async def test_rotations_keep_their_due_time_and_their_pending_password(tmp_path
             credentials = (await node.request("read", f"db/static-creds/{name}")).data
             assert (credentials["password"], credentials["ttl"]) == ("a", ttl)
         view = node.core.components.router.find("db/").engine.view
-        pending = {name: role.passwords.next for name, role in STATIC.all(view).items() if role.passwords.next}
+        pending = {name: role.passwords.next for name, role in STATIC_ROLES.all(view).items() if role.passwords.next}
         assert pending == {"pending": "new1"}
         assert {name: config.root.next for name, config in CONFIGS.all(view).items()} == {"pg": "next", "done": ""}
